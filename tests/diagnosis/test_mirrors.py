@@ -5,6 +5,9 @@ from history.test_alerts import Notified
 from sequences.reader import diagnosis_of
 
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.operators import mirror_requests
+from corolistener.core.placement import inputs
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import find_problems
 from corolistener.sim.runs.script import Teller
@@ -75,6 +78,17 @@ def test_a_third_node_that_is_down_is_known_as_no_host_also_after_a_restart():
     teller.w.vm_world.blind.add(3)
     teller.play(["boot", "advance 5s", "kill n3", "advance 10s", "daemon-kill n1", "daemon-start n1", "advance 10s"])
     assert [each["hypervisor"] for each in diagnosis_of(teller.w.daemons[1])["vms"]["nodes"]] == [True, True, False]
+
+
+def test_refusals_say_that_the_third_node_is_no_host():
+    teller = Teller()
+    teller.play(["nodes 3", "vms mirrors isolation=10s boots=never"])
+    teller.w.vm_world.blind.add(3)
+    teller.play(["boot", "advance 5s", "mirror n1 create web", "advance 3s", "vm create a on n1 mirrors=web", "advance 5s"])
+    s = teller.w.daemons[1].pump.core.state
+    assert inputs.why_vm_does_not_fit(s, s.replica.ledger.placements["a"].vm, 3) == "n3 has no hypervisor, and runs no VMs"
+    create = MirrorRequest(MirrorVerb.CREATE, "db", "d" * 16, size=1 << 30, node=3)
+    assert mirror_requests.why_would_be_refused(s, create).startswith("n3 runs no VMs, and holds no mirrors")
 
 
 @pytest.mark.parametrize("delay", ["1s", "4s"])

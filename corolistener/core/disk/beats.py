@@ -190,8 +190,10 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
         disk.read_at, disk.took_ms = disk.began, now - disk.began
         # half, so that a beat near the limit does not flap
         if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
+            if disk.is_loss_logged or disk.slow:
+                s.out.log(NoteCode.DISK_BACK)
             disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
-            s.out.log(NoteCode.DISK_BACK)
+            disk.is_loss_logged = False
         return
     if disk.writing is not None:
         _record_failure(s, "this node's cell is not as it was written")
@@ -206,10 +208,16 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
 
 
 def _record_failure(s: DiskScope, why: str) -> None:
-    if not s.disk.why:
+    """Record a failed beat. A node that has just joined may not write before it has the ledger, which is no fault to log."""
+    disk = s.disk
+    awaits_ledger = s.replica.blank and disk.writing is not None and not disk.writing.cluster
+    if not (disk.is_loss_logged or awaits_ledger):
         s.out.log(NoteCode.DISK_LOST, why=why)
-        s.disk.turn += 1
-    s.disk.why, s.disk.slow = why, False
+        disk.is_loss_logged = True
+    if not disk.why:
+        disk.turn += 1
+    disk.why = why
+    disk.slow = False
 
 
 def is_node_beating(s: DiskScope, node: NodeId, now: Instant) -> bool:

@@ -106,6 +106,7 @@ class DiskState:
 
     Reading:
     - `read_at`: the start of the last beat that succeeded. `why`: why the beats have failed since, or ''.
+    - `is_loss_logged`: True if the log has that failure.
     - `took_ms`: how long that beat took. `slow`: True from an overdue beat until a beat fails or is quick again.
     - `cells`, `unreadable`, `mail`, `file`: the last reading. `before`: the cells of the reading before it.
     - `moved`: for each node, when its cell was last found newer than all before. `ranks`: the rank of that cell.
@@ -122,6 +123,7 @@ class DiskState:
     ticket: Ticket | None = None
     began: Instant = Instant(0)
     writing: Cell | None = None
+    is_loss_logged: bool = False
     beat_at: Instant = Instant(0)
     hurry_until: Instant = Instant(0)
     life: int = 0

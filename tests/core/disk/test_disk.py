@@ -6,6 +6,8 @@ from dataclasses import replace
 from corolistener.cli import status as status_verb
 from corolistener.core.disk import beats, paths
 from corolistener.core.membership.lease import Lease
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import DiskReport
 from corolistener.diagnosis.problems import find_problems
 from corolistener.sim.machine.shared_disk import SharedDisk
@@ -59,6 +61,22 @@ def test_a_node_is_bound_until_it_is_admitted():
     teller.play(["heal", "settle"])
     assert not beats.may_have_promised(state(teller, 3))
     assert not teller.w.shared_disk.content.read().mail
+
+
+def test_a_joining_node_logs_no_lost_disk_while_it_awaits_the_ledger():
+    s = state(played("advance 1s"), 3)
+    s.replica.blank = True
+    own = s.disk.writing
+
+    def codes_after_failure(cell):
+        s.disk.writing = cell
+        beats.on_beat_finished(s, 0, Outcome(Result.FAILED, "it is refused"), s.disk.began)
+        return [each.code for each in s.out.take_actions()]
+
+    assert codes_after_failure(replace(own, cluster="")) == []
+    assert s.disk.why == "it is refused"
+    assert codes_after_failure(own) == [NoteCode.DISK_LOST]
+    assert codes_after_failure(own) == []
 
 
 def test_a_path_is_lost_alone_only_after_stale_ms_in_which_others_had_one():
