@@ -247,7 +247,9 @@ def describe_tolerance(found: Tolerance, unprotected: int) -> str:
 def _node_state_lines(status: Diagnosed) -> Iterator[str]:
     """Yield a table of the nodes with their states, and the numbers of the VMs that should run there."""
     names = vm_text.node_names(status["nodes"])
-    counts = {each["id"]: str(each["vms"]) for each in status["vms"]["nodes"]} if "vms" in status else {}
+    carriers = status["vms"]["nodes"] if "vms" in status else []
+    counts = {each["id"]: str(each["vms"]) for each in carriers}
+    without_hypervisor = {each["id"] for each in carriers if each["hypervisor"] is False}
     rows = [("node", "address", "state", "managed VMs", "")]
     for node in status["nodes"]:
         remarks = []
@@ -255,6 +257,8 @@ def _node_state_lines(status: Diagnosed) -> Iterator[str]:
             remarks.append("master")
         if node["id"] == status["node"]["id"]:
             remarks.append("this node")
+        if node["id"] in without_hypervisor:
+            remarks.append("votes, and runs no VMs")
         state = node_text.describe_state(node, status, node_problem_level(status["problems"], node["id"]))
         rows.append((vm_text.node_name(names, node["id"]), node["ip"], state, counts.get(node["id"], "-"), ", ".join(remarks)))
     return render.table(rows)

@@ -59,6 +59,13 @@ def test_a_node_that_lacks_an_answer_does_not_say_that_all_is_well(missing):
     assert first_line(given).startswith("No fault, but ")
 
 
+def test_the_third_node_of_a_pair_is_marked():
+    given = healthy()
+    given["vms"]["nodes"][1]["hypervisor"] = False
+    lines = status.status_lines(with_problems(given))
+    assert [line.split()[0] for line in lines if line.endswith("votes, and runs no VMs")] == ["beta"]
+
+
 def test_a_single_node_cannot_fail_over():
     given = healthy()
     del given["nodes"][1:]
