@@ -11,7 +11,7 @@ from corolistener.text import render, vm_text
 
 OK = "ok"
 HEADINGS = {OK: "All is well", NOTE: "No fault", WARNING: "At risk", ERROR: "In trouble"}
-HARMLESS: frozenset[str] = frozenset()
+HARMLESS = frozenset({"mirror-differs"})
 """The notes that take nothing from the protection of the VMs. Every other note rules out "All is well"."""
 VMS_NOT_RUNNING = ("vms-down", "vms-suspended")
 RESERVATIONS_MOST = 3

@@ -18,6 +18,7 @@ from corolistener.cli.notify import texts
 from corolistener.cli.top import sections
 from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import RULES
+from corolistener.diagnosis.verdict import HARMLESS
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.monitor.metrics import Metrics
 from corolistener.monitor.pages import Pages
@@ -130,7 +131,7 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
         assert (line.startswith(problem["level"]), problem["remedy"] in text) == (True, True), name
     for part in (*problem["text"].split(": ", 1), problem["remedy"]):
         assert part.replace("`", "") in page
-    assert "All is well" not in page
+    assert ("All is well" in page) == ("All is well" in views["top"]) == (code in HARMLESS)
     series = f'corolistener_problems{{cluster="{given["cluster"]}",code="{code}",level="{problem["level"]}"}} 1.0'
     assert series in Metrics(watcher).scrape()[0].decode()
     assert not re.search(r"\bnodes? [0-9]|(?<!any) [1-3]`", f"{problem['text']} {problem['remedy']}"), "nodes have names"

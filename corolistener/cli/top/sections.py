@@ -11,6 +11,7 @@ from corolistener.cli import status as status_verb
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import describe_problem, healthy_duties, node_problem_level
+from corolistener.diagnosis.verdict import OK, judge_cluster
 from corolistener.diagnosis.vms import count_unprotected, level_of_vm, unknown_vm_lines
 from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import Snapshot
@@ -53,7 +54,7 @@ def _title_row(columns: Row, rows: list[Row]) -> Row:
     return Row([title * any(each.cells[at] for each in rows) for at, title in enumerate(columns.cells)], level="title")
 
 
-def _heading_rows(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
+def _heading_rows(snapshot: Snapshot, status: Diagnosed, names: Names) -> Iterator[Row]:
     taken = history_text.format_time(datetime.now(UTC) - timedelta(seconds=snapshot.age_s))
     yield Row(text=f"{status['cluster']}, as {vm_text.node_name(names, status['node']['id'])} saw it at {taken}", level="title")
     if not snapshot.reachable:
@@ -65,6 +66,9 @@ def _heading_rows(snapshot: Snapshot, status: Status, names: Names) -> Iterator[
         yield Row(text=render.NO_QUORUM, level="alarm")
     elif not status["lease"]["valid"]:
         yield Row(text="this node has no lease: what follows may be outdated", level="alarm")
+    verdict = judge_cluster(status)
+    if snapshot.reachable and verdict.level in (OK, "note"):  # a fault leads the next section, and rows are scarce
+        yield Row(text=verdict.text)
     yield Row(text=_summary_line(snapshot, status, names))
 
 

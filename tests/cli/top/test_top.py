@@ -82,6 +82,15 @@ def test_a_report_follows_the_loss_of_a_node_and_of_the_quorum(typed: Type, root
     assert (gone.status, gone.out, gone.err.count("\n")) == (1, "", 1)
 
 
+def test_a_cluster_without_a_fault_has_the_verdict_of_status(typed: Type, root: Path) -> None:
+    with simulated(str(root / "run"), "nodes 3", "vms agents", "boot", "settle", "vm create web on n3", "settle"):
+        verdict = typed("status").out.splitlines()[0]
+        assert verdict.startswith("All is well")
+        assert typed("top", "--once").out.splitlines()[1] == verdict
+        stale = replace(taken(root), error="the daemon is gone")
+    assert verdict not in drawn(stale, 99, None)
+
+
 def test_a_vm_shows_its_age_and_the_countdown(root: Path) -> None:
     with simulated(str(root / "run"), *WATCHED, "kill n3", "advance 8s"):
         snapshot = taken(root)
