@@ -1,14 +1,17 @@
 """Add this machine to the cluster that ADDRESS belongs to. Needs a token from `corolistener init` or `node add`."""
 
 import argparse
+import contextlib
 import shlex
 import socket
 from dataclasses import replace
 from pathlib import Path
 
 from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import config, import_, mirroring, repeated, steps, terms
+from corolistener.client import ClientError
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.imported import startable
@@ -211,16 +214,25 @@ def _start_without_changes(args: argparse.Namespace, present: Facts) -> int:
         repeated.warn_of_other_address(args.address, present)
     if args.dry_run:
         return 0
+    others = not _has_gone_on_alone(args)
     if systemd.is_running():
         systemd.enable_and_restart(only_start=True)
-    return _await_membership(args, present)
+    return _await_membership(args, present, others)
 
 
-def _await_membership(args: argparse.Namespace, facts: Facts) -> int:
+def _has_gone_on_alone(args: argparse.Namespace) -> bool:
+    """Return whether this node has a quorum although all others are gone, as the survivor of a pair has."""
+    with contextlib.suppress(ClientError), session.open_reader(args.config) as daemon:
+        status = daemon.status()
+        return status["quorate"] and sum(node["status"] == "joined" for node in status["nodes"]) == 1
+    return False
+
+
+def _await_membership(args: argparse.Namespace, facts: Facts, others: bool = True) -> int:
     me = find_own_node_id(facts.nodes)
     assert me is not None, "the file was installed for this node"
     if status := steps.await_membership(
-        args, facts.cluster_name, me, others=True, hopeless=lambda: _ask_whether_removed(args, facts, me)
+        args, facts.cluster_name, me, others=others, hopeless=lambda: _ask_whether_removed(args, facts, me)
     ):
         return status
     steps.print_failover_verdict(args)

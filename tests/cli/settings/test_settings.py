@@ -146,6 +146,14 @@ def test_secrets_are_stored_but_never_shown(typed, here, root, monkeypatch):
     assert "hunter2" not in str([*said, typed("check")])
 
 
+def test_an_agent_is_added_once_and_a_removal_warns_of_the_new_numbers(typed, here):
+    for program in ("/bin/true", "/bin/false"):
+        assert "is in force" in typed("fence", "agent", "add", here.id, program).out
+        assert "nothing to change" in typed("fence", "agent", "add", here.id, program).out
+    assert "another agent has the number 1 now" in typed("fence", "agent", "remove", "1").err
+    assert typed("fence", "agent", "remove", "1").err == ""
+
+
 def test_an_edit_keeps_comments_and_a_refused_text(typed, here, root, monkeypatch):
     monkeypatch.setenv("VISUAL", "printf '[fencing]\\n# why\\nmargin_ms = 1200\\n' >>")
     assert typed("settings", "edit").status == 0

@@ -83,6 +83,8 @@ def test_a_fresh_machine_joins(typed: Type, root: Path, member: Member, daemon: 
     before = contents(root)
     again = typed("join", "10.255.255.254")
     assert (again.status, "no file is changed" in again.out) == (0, True)
+    daemon.reply = status(3, master=3)
+    assert typed("join", "10.255.255.254", "--timeout", "1").status == 0, "the survivor of a pair waits for nobody"
     elsewhere = typed("join", "10.255.255.253")
     assert (elsewhere.status, "is in cluster VMmanager already" in elsewhere.err) == (1, True)
     assert "--forget" not in elsewhere.err

@@ -107,6 +107,7 @@ def test_a_setting_is_applied_as_advised_while_a_node_is_dead(rack: Cluster, pac
     wait_for(lambda: members(first) == len(alive) and status(first)["quorate"], "the others go on")
     typed(first, f"corolistener fence --confirm {dead.name}")
     wait_for(lambda: status(first)["ledger"]["committed"] and status(first)["config"]["rewriting"] == "idle", "all is at rest")
+    repeated(first, f"corolistener join {dead.address}")
 
     (advice,) = re.findall("to apply .*`(.*)`", typed(first, "corolistener settings set store.retention_days=30"))
     for each in alive:
