@@ -61,9 +61,9 @@ def test_the_agent_of_the_manual_switches_a_node_off(made: Vms) -> None:
     bmc.start(n1, n3, (623,))
     (example,) = manual.settings(manual.section("fencing", "More about agents"))
     (table,) = tomllib.loads(example.replace("192.0.2.103", "127.0.0.1").replace("secret", PASSWORD))["fencing"]["agent"]
-    _, add, test, _ = manual.commands("fencing", "Set up a fence agent")
+    _, add, test, _ = (each.replace("n2", "n3") for each in manual.commands("fencing", "Set up a fence agent"))
     cipher = "cipher=3"  # as the page advises, because ipmi_sim does not answer ipmitool's probe
-    n2.cli(*add.replace("192.0.2.103", "127.0.0.1").split()[1:], cipher, input=f"{PASSWORD}\n")
+    n2.cli(*add.replace("192.0.2.102", "127.0.0.1").split()[1:], cipher, input=f"{PASSWORD}\n")
     (added,) = tomllib.loads(n1.path("/etc/corolistener/corolistener.shared.toml").read_text())["fencing"]["agent"]
     assert added == table | {"nodes": [3], "options": table["options"] | {"cipher": "3"}}
     assert "n3 is on" in n1.cli(*test.split()[1:]).stdout

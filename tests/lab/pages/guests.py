@@ -12,6 +12,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.manual import Step
 from lab.node import Node
+from lab.pages.pair import empty_pair
 from lab.stories import PATIENT
 from lab.texts import encrypted_conf
 from lab.typist import Typist
@@ -38,6 +39,15 @@ def playing(nodes: int, **settings: object) -> Iterator[tuple[Vms, Typist]]:
     with vms(nodes, verdict=False, before=wired, conf=conf, timers=TIMERS, fencing=PATIENT, vms=settings) as made:
         made.witness.stop()  # it reads neither qcow2 nor the VMs of virt-install
         with Typist(made.cluster.nodes, {"vmbr0": "br0"}) as typist:  # the vmbr0 of a lab node carries the ring
+            yield made, typist
+
+
+@contextlib.contextmanager
+def playing_on_pair() -> Iterator[tuple[Vms, Typist]]:
+    """Like `playing`, on the README's pair."""
+    with empty_pair(verdict=False, before=wired) as made:
+        made.witness.stop()
+        with Typist(made.cluster.nodes, {"vmbr0": "br0"}) as typist:
             yield made, typist
 
 

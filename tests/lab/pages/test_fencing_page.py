@@ -1,37 +1,35 @@
-"""The commands of fencing.md print what the page shows: three nodes with watchdogs, a heartbeat disk, and a BMC for n3."""
+"""The commands of fencing.md print what the page shows, on the README's pair. The page gives n2 a BMC."""
 
 import pytest
 
-from lab import bmc, disk, manual, pairs, sites
+from lab import bmc, manual, sites
 from lab.agents import PASSWORD
 from lab.cluster import wait_for
+from lab.pages.pair import pair, whole
 from lab.stories import status
 from lab.typist import Typist
-from lab.vm_stories import vms
 
 pytestmark = pytest.mark.long
-AS_AFTER_INIT = {
-    "dogs": True,
-    "timers": pairs.TIMERS,
-    "fencing": sites.DEFAULTS | {"agent": None},
-    "service": {"hook": None, "unit": "none"},
-    "cloud": {"ip": None, "device": None, "mask": None},
-    "disk_faults": False,
-}
-BMC = {"192.0.2.103": "127.0.0.1", "lanplus=true": "lanplus=true cipher=3"}
+BMC = {"192.0.2.102": "127.0.0.1", "lanplus=true": "lanplus=true cipher=3"}
 """ipmi_sim runs on n1, and does not answer ipmitool's probe of the ciphers."""
 
 
-def await_loss(asked, lost):
-    wait_for(lambda: not status(asked)["nodes"][lost.nodeid - 1]["member"], f"{lost.name} is lost")
+def lose(lost, asked):
+    """Cut a node's power, and wait until the other goes on alone."""
+
+    def is_alone():
+        seen = status(asked)
+        return seen["quorate"] and not seen["nodes"][lost.nodeid - 1]["member"]
+
+    lost.power_off()
+    wait_for(is_alone, f"{lost.name} is lost")
 
 
 def test_the_page(machine_can):
     if reason := bmc.cannot():
         pytest.skip(f"no lab with a BMC here: {reason}")
-    with vms(disk=disk.USUAL, **AS_AFTER_INIT) as made, Typist(made.cluster.nodes, BMC) as typist:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
+    with pair(returning=False) as made, Typist(made.cluster.nodes, BMC) as typist:
+        n1, n2 = made.cluster.nodes
         (plan,) = manual.steps("fencing", "Choose the means")
         typist.repeat(plan)
         outages, longer = manual.steps("fencing", "Timers")
@@ -39,30 +37,30 @@ def test_the_page(machine_can):
 
         fence, confirm = manual.steps("fencing", "Fence a node by hand")
         typist.type("corolistener settings set fencing.proofs=operator")
-        n3.power_off()
-        await_loss(n1, n3)
-        sites.unharmed(sites.processes(n1, n2), 10)  # an earlier confirmation would be delayed
+        lose(n2, n1)
+        sites.unharmed(sites.processes(n1), 10)  # an earlier confirmation would be delayed
         typist.type(confirm)
-        made.runs_on("web", n1, n2)
-        n3.power_on(start=True)
-        wait_for(lambda: status(n1)["nodes"][2]["eligible"], "n3 is back")
+        made.runs_on("web", n1)
+        n2.power_on(start=True)
+        wait_for(lambda: status(n1)["nodes"][1]["eligible"], "n2 is back")
         typist.type("corolistener settings unset fencing.proofs")
+        whole(made)
 
-        bmc.start(n1, n3, (623,))
+        bmc.start(n1, n2, (623,))
         _, add, test, listing = manual.steps("fencing", "Set up a fence agent")
         typist.type(add, given=f"{PASSWORD}\n")
         typist.repeat(test)
         typist.type(listing)
-        typist.type("corolistener vm migrate web --to n3")
+        typist.type("corolistener vm migrate web --to n2")
         typist.play("fencing", "The drill")
 
         typist.play("fencing", "Isolation")
         typist.play("fencing", "The VM witness")
-        driver, _, _, softdog = manual.steps("fencing", "Watchdogs")
-        for step in (driver, softdog, longer):
+        driver, _, check, softdog = manual.steps("fencing", "Watchdogs")
+        for step in (check, driver, softdog, longer):
             typist.type(step)
 
         typist.type("corolistener settings set fencing.proofs=agent")
-        n3.power_off()
-        await_loss(n1, n3)
+        lose(n2, n1)
         typist.type(fence)
+        typist.type("corolistener fence agent remove 1")

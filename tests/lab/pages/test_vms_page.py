@@ -1,4 +1,4 @@
-"""Plays docs/guide/vms.md."""
+"""Plays docs/guide/vms.md on the README's pair."""
 
 import re
 
@@ -6,7 +6,7 @@ import pytest
 
 from lab import manual
 from lab.node import Node
-from lab.pages.guests import any_size, await_vm, install_web, playing
+from lab.pages.guests import any_size, await_vm, install_web, playing_on_pair
 from lab.typist import Typist
 from lab.waiting import wait_for
 
@@ -39,6 +39,7 @@ def change_and_exclude(typist: Typist) -> None:
     edit, listing = manual.steps("vms", "Change a VM")
     typist.type(edit)
     typist.repeat(listing)
+    typist.play("bridge", "Connect a VM")
     exclude, listing, include = manual.steps("vms", "Exclude a VM")
     typist.type(exclude)
     typist.repeat(listing)
@@ -93,7 +94,7 @@ def rename_and_delete(typist: Typist, n1: Node) -> None:
 
 
 def test_the_life_of_a_vm() -> None:
-    with playing(2) as (made, typist):
+    with playing_on_pair() as (made, typist):
         n1, n2 = made.on
         install_web(made, typist)
         _, listing, plan = manual.steps("vms", "Protect a VM")
