@@ -1,9 +1,9 @@
-"""Plays docs/guide/backups.md on a pair with mirrors and a share, with AppArmor and TLS. The page's `web` is `www` here."""
+"""Plays docs/guide/backups.md on the README's mirrored cluster, with a share added. The page's `web` is `www` here."""
 
 import re
 
 from lab import manual
-from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.mirror_recipe import ThirdNodeRecipe
 from lab.rack.recipe import SHARE
 from lab.typist import Typist
 
@@ -29,7 +29,7 @@ def install_scripts(node):
 
 def prepare(rack):
     rack.add_share("vers=3,nolock")
-    for node in rack.nodes:
+    for node in rack.pair:
         install_scripts(node)
         node.sh(f"mkdir -p {SHARE}/backup /srv/backup; mount --bind {SHARE}/backup /srv/backup")
         for command in manual.commands("backups", NIGHTLY)[:2]:
@@ -48,7 +48,7 @@ def back_up(typist):
 
 
 def restore_grow_and_clone(rack, typist):
-    n1, n2 = rack.nodes
+    n1, n2 = rack.pair
     for heading in ("Restore", "Grow a disk", "Clone"):
         typist.play("backups", heading)
     rack.wait_for(lambda: {"shop", "crm"} <= rack.hosts().keys(), "the clones are managed")
@@ -59,7 +59,7 @@ def restore_grow_and_clone(rack, typist):
 
 def fail_over(rack):
     """The job's host dies, and has left half a backup."""
-    n1, n2 = rack.nodes
+    n1, n2 = rack.pair
     n1.sh("for each in /srv/backup/www/*; do mv $each $each.part; done; sync")
     n1.power_off()
     rack.wait_for(lambda: not n2.succeeds("corolistener vm uri www"), "the URI is refused", every_s=0.5)
@@ -70,7 +70,7 @@ def fail_over(rack):
 
 
 def test_the_page(package):
-    with MirrorRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
+    with ThirdNodeRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
         rack.found()
         prepare(rack)
         back_up(typist)

@@ -6,14 +6,14 @@ import time
 import pytest
 
 from lab import manual
-from lab.rack.mirror_recipe import MirrorRecipe, fail_disk, hang_disk, mend_disk
+from lab.rack.mirror_recipe import ThirdNodeRecipe, fail_disk, hang_disk, mend_disk
 from lab.rack.mirror_story import LIMIT_S, Story
 from lab.rack.test_mirror_events import STILL_S, assert_web_waits, cut_link
 
 
 @pytest.fixture(scope="module")
 def founded(package):
-    with MirrorRecipe(package) as rack:
+    with ThirdNodeRecipe(package) as rack:
         rack.found()
         yield rack
 
@@ -52,7 +52,7 @@ def refusal(story, command):
 
 
 def volumes(story):
-    return [node.sh("lvs -o name,size") for node in story.rack.nodes]
+    return [node.sh("lvs -o name,size") for node in story.rack.pair]
 
 
 def test_the_life_of_a_disk(story):
@@ -101,7 +101,7 @@ def test_a_disk_hangs(story):
 
 def test_the_source_of_a_resync_dies(story):
     cut_link(story)
-    for node in story.rack.nodes:  # they exchange this option when they connect
+    for node in story.rack.pair:  # they exchange this option when they connect
         node.sh("drbdsetup disk-options 7400 --c-max-rate=250k")
     story.host.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M seek=2 count=14 oflag=direct")
     story.host.heal()
@@ -116,10 +116,10 @@ def test_the_source_of_a_resync_dies(story):
 def test_both_lose_their_power_and_one_is_recovered(story):
     rack = story.rack
     recover, discard = page("A copy is lost for good")
-    for node in rack.nodes:
+    for node in rack.pair:
         node.power_off()
     story.host.power_up()
-    rack.wait_for(lambda: rack.members() == 1, "the daemon runs")
+    rack.wait_for(lambda: rack.members() == 2, "the host has met the third node")
     story.assert_still("web", STILL_S)
     play(story, recover)
     story.await_writes()
@@ -130,7 +130,7 @@ def test_both_lose_their_power_and_one_is_recovered(story):
     assert rack.stored(story.peer, "web") == kept
     play(story, discard)
     story.peer.sh("corolistener mirror discard db --on n2 --yes")
-    story.end(["web", "db"], rack.nodes)
+    story.end(["web", "db"], rack.pair)
 
 
 def test_the_survivor_boots_alone_and_the_dead_host_is_replaced(story):
@@ -144,7 +144,7 @@ def test_the_survivor_boots_alone_and_the_dead_host_is_replaced(story):
     token = re.search(r"within an hour: (\w+)", play(story, *page("Replace a dead host")))[1]
     rack.reinstall(story.peer)
     rack.typed(story.peer, "corolistener join", token)
-    story.end(["web", "db", "db"], rack.nodes)
+    story.end(["web", "db", "db"], rack.pair)
 
 
 def test_a_disk_moves_to_a_share_and_back(story):
