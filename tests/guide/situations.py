@@ -1,0 +1,140 @@
+"""The state that a command of the guide needs, and the commands that the simulator cannot play.
+
+Each key is a pattern for `Command.matches`, and the first that matches counts. A command that none matches is typed on both
+healthy clusters.
+"""
+
+from typing import NamedTuple
+
+from .clusters import MIRRORED, SHARED
+
+
+class Situation(NamedTuple):
+    """web runs on `home`, and then the `story` happens (commands of tests/scenarios).
+
+    - `host`: where a command without a prompt is typed. By default, that is the node that knows least: n3 if there is one.
+    - `then`: a pattern for `Desk.machines` after the command. Without one, the command must leave the machines as they were.
+    - `only`: the cluster that the page speaks of, if the other has no such thing.
+    - `asks`: True if the command asks on a terminal. The test answers with `--yes`.
+    - `exact`: False if the output names what only real hosts have, such as paths. Only its first problem's code counts then.
+    """
+
+    story: str = ""
+    then: str = ""
+    home: str = "n2"
+    host: str = ""
+    only: str = ""
+    asks: bool = False
+    exact: bool = True
+
+
+ON_N1 = "web: placed on n1 [^;]*; runs on n1"
+ON_N2 = "web: placed on n2 [^;]*; runs on n2"
+BOOTED = "web: placed on n2 generation=2; runs on n2"
+OFF = "shut down; no instance"
+WHOLE = "web: ready, both count"
+STOPPED = "order n1 stop web; advance 6s"
+DEAD = "kill n2; advance 5s"
+FAILED_OVER = "kill n2; advance 40s"
+HELD = "daemon-kill n2; advance 20s"
+DRAINED = "order n1 maintenance n2 drain; advance 15s"
+DISARMED = "disarm n1 new switch; advance 3s"
+SPARE = "mirror n1 create data; advance 4s"
+MENDED = "fault mirror-disk-fails n1; advance 10s; fault-ends mirror-disk-fails n1"
+NEW_DISK = f"{DRAINED}; fault mirror-wiped n2; advance 15s; power n2; advance 5s"
+N1_ALONE_THEN_DEAD = "kill n2; advance 40s; kill n1; power n2; advance 90s"
+POWER_CUT = "kill n1 n2 n3; power n1; power n3; advance 90s"
+NAS = "fault disk-hangs n1; fault disk-hangs n2; fault storage-hangs n1 notice=5000; fault storage-hangs n2 notice=5000"
+SWITCH = f"{NAS}; cut n1 | n2; advance 25s"
+
+SITUATIONS = {
+    # mirrors
+    "mirror create data": Situation(then="data: ready, both count", only=MIRRORED),
+    "mirror grow": Situation(SPARE, "data: ready, both count; n1 30G", only=MIRRORED),
+    "mirror remove": Situation(SPARE, r"\A(?!.*data:)", only=MIRRORED, asks=True),
+    "mirror repair": Situation(MENDED, WHOLE, only=MIRRORED),
+    "mirror discard web --on n1": Situation(N1_ALONE_THEN_DEAD, ON_N2, host="n2", only=MIRRORED, asks=True),
+    "mirror discard": Situation(
+        f"{POWER_CUT}; recover n1 without n2; advance 20s; power n2; advance 20s", WHOLE, only=MIRRORED, asks=True
+    ),
+    "^mirrors: .*maintenance n2 off": Situation(NEW_DISK, f"{ON_N2}.*{WHOLE}", only=MIRRORED),
+    "mirror list": Situation(home="n1", only=MIRRORED),
+    "mirrors: .*recover --without n2": Situation(POWER_CUT, ON_N1, only=MIRRORED),
+    # troubles
+    r"\[proof-missing\]": Situation(DEAD, ON_N1),
+    r"\[node-cut-off\]": Situation(SWITCH, only=SHARED, exact=False),
+    r"\[storage-failed\]": Situation(f"{NAS}; advance 25s", only=SHARED, exact=False),
+    r"\[node-held\]": Situation(HELD),
+    "fence n2.*the hold": Situation(HELD, ON_N1),
+    r"fence --confirm n\d|waiting for proof": Situation(DEAD, ON_N1),
+    r"n2# corolistener status.*\[no-quorum\].*newer ledger": Situation(N1_ALONE_THEN_DEAD, only=SHARED),
+    "recover --without n1": Situation(N1_ALONE_THEN_DEAD, ON_N2, only=SHARED),
+    "node add --id 2": Situation(f"{FAILED_OVER}; remove n1 n2; advance 5s", only=MIRRORED),
+    "# corolistener (incident|top)": Situation(FAILED_OVER, exact=False),
+    "troubleshooting: n1# corolistener vm list.*web +n1": Situation(FAILED_OVER),
+    "corolistener recover$": Situation("panic n1 doubt; advance 3s; vm crash web on n2; advance 3s", ON_N2),
+    "corolistener arm --dry-run": Situation(DISARMED, exact=False),
+    "corolistener arm": Situation(DISARMED),
+    # planned work
+    "drain n2$|drain NODE$": Situation(then=ON_N1),
+    "maintenance n2 off": Situation(DRAINED, ON_N2),
+    "n1# corolistener node remove n3": Situation("kill n3; advance 20s", only=MIRRORED),
+    "node remove n3": Situation("add n1 172.31.224.3; advance 5s", only=SHARED),
+    # VMs
+    "vm stop web --cancel": Situation("guest web deaf; order n1 stop web; advance 2s", ON_N2),
+    "vm stop": Situation(then=OFF),
+    "vm start web --on n2|vm start web --on NODE": Situation(STOPPED, ON_N2, home="n1"),
+    "vm start web --on n1": Situation(STOPPED, ON_N1),
+    "vm start db": Situation(STOPPED, ON_N2),
+    "vm start": Situation(STOPPED, ON_N1, home="n1"),
+    "vm restart": Situation(then=ON_N2),
+    "vm migrate web --cancel": Situation("order n1 move web n1; advance 1s", ON_N2),
+    "web --to n2": Situation(then=ON_N2, home="n1"),
+    "web --to n1": Situation(then=ON_N1),
+    "vm forget": Situation(STOPPED, "web: in nobody's care"),
+    "--manage no": Situation(then="in nobody's care; runs on n1", home="n1"),
+    "--manage yes": Situation("order n1 policy web manage=no; advance 3s", ON_N1, home="n1"),
+    "vm list.*unmanaged": Situation("order n1 policy web manage=no; advance 3s", home="n1"),
+    "web +n1|--lose n1|--nodes n1|vm uri": Situation(home="n1"),
+}
+
+ON_BOTH_RACKS = (
+    r"# corolistener check( \| grep \w+)?$",
+    r"# corolistener (init|init --softdog)$",
+    "# corolistener settings set (vms.shutdown|fencing.watchdog_module=softdog)",
+    "# (journalctl|corolistener events --all) ",
+    "# systemctl (stop|enable) ",
+)
+"""These need a real host, but no preparation. tests/lab/rack/test_guide.py types them on both clusters."""
+
+ON_REAL_MACHINES = {
+    **dict.fromkeys(ON_BOTH_RACKS, "lab/rack/test_guide.py"),
+    "^tutorial: ": "bench/test_scripts.py",
+    "^backups: .*# (#!|mkdir|echo|backup-|vir|mv |corolistener mirror create)": "lab/rack/test_backups.py",
+    "^bridge: .*# (apt-get|ip|ls) ": "lab/pages/test_bridge_page.py",
+    "^(bridge|vms): .*# (virsh|virt-install|virt-xml) ": "lab/pages/test_vms_page.py",
+    "^fencing: .*# corolistener (settings|fence agent|fence --test|fence n2|drill n2 --yes)": "lab/pages/test_fencing_page.py",
+    "# corolistener fence --test n2": "lab/pages/test_fencing_page.py",
+    "^install: .*# (scripts/package|apt-get)": "lab/install/test_install.py",
+    "^install: .*# corolistener (init|join) ": "lab/pages/test_install_page.py",
+    "# corolistener leave --forget": "lab/install/test_everyday.py",
+    "# corolistener init --mirror": "lab/install/test_init_mirror.py",
+    "^mirrors: # (apt-get|virt-install|corolistener (init|join|mirror create web)) ": "lab/rack/mirror_recipe.py",
+    "^mirrors: .*# (virsh|vgcreate|corolistener node add 192)": "lab/rack/test_mirror_life.py",
+    "^monitoring: .*# corolistener (settings|notify)": "lab/pages/test_monitoring_page.py",
+    "^operations: n.# (apt-get|systemctl|corolistener (node add|join))|# corolistener leave": "lab/install/test_manual.py",
+    r"\[versions-differ\]": "lab/install/test_manual.py",
+    "^storage: # (echo|mkdir) ": "lab/rack/recipe.py",
+    "^storage: .*# corolistener (settings|disk) ": "lab/pages/test_storage_page.py",
+    "^troubleshooting: .*(# virsh list|did not respond|last reset:|Cannot access)": "lab/pages/test_troubleshooting_page.py",
+}
+"""Commands that act on files, programs or other hosts, each with the file in tests that plays it."""
+
+NOT_PLAYED = {
+    "# apt-get install fence-agents": "the lab's machines have these packages, and reach no mirror of Debian",
+    "# ssh -L": "it runs on the reader's own machine",
+    "^storage: # /srv/vms 192": "it is a line of /etc/exports, and no command",
+    "# corolistener node add$": "the sentence only names the verb",
+    "# corolistener database promote": "neither cluster has a database",
+}
+"""Commands that no test types, each with the reason."""
