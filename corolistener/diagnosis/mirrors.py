@@ -213,7 +213,10 @@ def _mirror_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
         text = f"the disk of {_join_mirror_names(found)} on {names(node)} has FAILED: {how}"
         repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
-        remedy = f"see `journalctl -k` there; if the disk works again, run {repair}{_other_mirrors_hint(found)}"
+        condition = "if the disk works again"
+        if (peer := found[0].other["node"]) not in _member_ids(answers) and found[0].mirror["sole"] == peer:
+            condition += f", and once {names(peer)} is back"  # a repair copies from that host
+        remedy = f"see `journalctl -k` there; {condition}, run {repair}{_other_mirrors_hint(found)}"
         remedy += "; docs/guide/mirrors.md shows how to replace it"
         if frozen := [each for each in found if each.copy["frozen"] and each.other["state"] == "current"]:
             _, thaw = _freeze_cause_and_remedy(answers, frozen[0], names)  # the views show no remedy of a consequence

@@ -75,6 +75,8 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         remedy = f"bring {names(node)} or its network back; only {why_text.fence_confirm_advice(node, names.by_id)}"
         if render.is_waiting(answers):
             remedy = render.wait_advice(answers)
+        elif not answers["ledger"]["open"] and (held := hold_text.held_nodes(answers)):
+            remedy = f"bring {names(node)} back, or repair the daemon on {names.join(held)}: too few work to store a proof"
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 

@@ -9,6 +9,7 @@ from corolistener.answers.vms import (
     Carrier,
     Forecast,
     Gap,
+    Instance,
     LocalNetwork,
     Network,
     Placement,
@@ -21,6 +22,7 @@ from corolistener.answers.vms import (
 )
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import format_refusal_tuples
+from corolistener.core.protocol import commands
 from corolistener.text import failover_time, hold_text, render
 from corolistener.wire.control.arguments import replace_control_characters
 
@@ -113,7 +115,7 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     if vm["state"] == "held":
         yield hold_text.OF_VM
     if pause := vm["pause"]:
-        yield f"suspended: {PAUSES.get(pause, pause)}"
+        yield f"suspended: {_fill_in_vm(PAUSES.get(pause, pause), vm)}"
     yield from _power_notes(vm)
     if problem := vm["storage_problem"]:
         yield problem
@@ -137,6 +139,12 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     yield from _placement_problems(vm, names)
 
 
+def _fill_in_vm(text: str, vm: Vm) -> str:
+    """Make the `vm start` of a general text fit this VM."""
+    text = text.replace("corolistener vm start NAME --on NODE", commands.vm_command("start --on NODE", vm["name"]))
+    return text.replace("corolistener vm start NAME", commands.vm_command("start", vm["name"]))
+
+
 def _power_notes(vm: Vm) -> Iterator[str]:
     """Yield whether the guest is on its way down, or sleeps."""
     if vm["wish"] == "stop":
@@ -147,7 +155,7 @@ def _power_notes(vm: Vm) -> Iterator[str]:
     elif vm["ending"] and vm["to"] is None:
         yield "its power button was pressed; if the guest shuts down, it boots again"
     elif vm["asleep"]:
-        yield "its guest sleeps; `corolistener vm start NAME` wakes it"
+        yield _fill_in_vm("its guest sleeps; `corolistener vm start NAME` wakes it", vm)
 
 
 def _placement_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
@@ -176,7 +184,15 @@ def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
             yield f"{node_name(names, instance['node'])}: it could not be migrated: {instance['stuck']}"
         if instance["node"] not in (vm["node"], vm["to"]):
             by = "started by hand" if instance["rogue"] else "left over"
-            yield f"{instance['state']} on {node_name(names, instance['node'])} as well, {by}"
+            yield f"{instance['state']} on {node_name(names, instance['node'])} as well, {by}{_destroy_advice(vm, instance)}"
+
+
+def _destroy_advice(vm: Vm, instance: Instance) -> str:
+    """Return how to end a second instance that a user has started. Without the first, it may be the one to keep."""
+    has_first = any(each["node"] == vm["node"] for each in vm["instances"])
+    if not (instance["rogue"] and has_first) or vm["to"] is not None:
+        return ""
+    return f"; there, `{commands.virsh_command('destroy', vm['name'])}` ends that instance"
 
 
 def _relocation_problems(vm: Vm) -> Iterator[str]:
@@ -192,7 +208,7 @@ def _relocation_problems(vm: Vm) -> Iterator[str]:
 
 def explain_why_down(vm: Vm) -> str:
     """Return the reason why a VM is down although it should be running."""
-    words = render.describe(render.OWED, vm["why"])
+    words = _fill_in_vm(render.describe(render.OWED, vm["why"]), vm)
     if vm["agent_said"]:
         words += f"; its fence agent failed: {vm['agent_said']}"
     if vm["witness"]:

@@ -14,7 +14,7 @@ from corolistener.answers.vms import Forecast, Vm, Vms
 from corolistener.cli.common.parser import complain, did_you_mean
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.model.closed import REMEDIES, WORDS
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import last_good, schema, words
 from corolistener.settings.schema import Settings
@@ -355,8 +355,11 @@ def find_vm(daemon: Client, name: str) -> Vm | None:
     return found[0] if found else None
 
 
-def require_vm(config: str | None, name: str) -> Vm:
-    """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError."""
+def require_vm(config: str | None, name: str, starts: bool = False) -> Vm:
+    """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError.
+
+    `starts`: the operator wants the VM to run, which only libvirt can do for a VM that the cluster does not know.
+    """
     with open_reader(config) as daemon:
         found = find_vm(daemon, name)
         if found is not None:
@@ -367,7 +370,10 @@ def require_vm(config: str | None, name: str) -> Vm:
     if one is not None:
         node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""
-        change = f"`{commands.vm_command('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
-        raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {change}")
+        way = unmanaged.advice_for_unmanaged_vm(name, one["why"], node)
+        if starts and not node:
+            way += f"; if it is off, `{commands.virsh_command('start', name)}` starts it"
+        raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {way}")
     near = did_you_mean(name, [each["name"] for each in known["vms"]])
-    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{near or '; see `corolistener vm list`'}")
+    adoption = f"; {unmanaged.adoption_advice(name)}" if starts or not near else ""
+    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{adoption}{near or '; see `corolistener vm list`'}")

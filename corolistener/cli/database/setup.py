@@ -35,12 +35,13 @@ CREDENTIALS = struct.Struct("3i")
 def run(args: argparse.Namespace) -> int:
     """Print the plan, carry it out, and wait until the server has its role. Raises RequestRefused, Failure, ClientError."""
     if os.geteuid() != 0:
-        raise RequestRefused("not-permitted", "only root can set up the database")
+        raise RequestRefused("not-permitted", "only root can set up the database: run this command as root")
     settings = schema.load(args.config)
     with session.open_reader(args.config) as daemon:
         status = daemon.status()
     if not status["quorate"]:
-        raise RequestRefused("no-quorum", "this node has no quorum, so it cannot know which node has the database")
+        why = "this node has no quorum, so it cannot know which node has the database"
+        raise RequestRefused("no-quorum", f"{why}; `corolistener status` shows the way on")
     if any(node["id"] == status["node"]["id"] and node["replication"] is False for node in status["nodes"]):
         mend = f"`corolistener node edit {status['node']['id']} --replication on`"
         raise RequestRefused("refused", f"this node has `replication: off`: {mend}")
@@ -69,7 +70,8 @@ def _resolve_data_directory(args: argparse.Namespace, settings: Settings) -> Dir
     """Return the data directory with the values that the settings have, or will get."""
     given = settings.database
     if args.directory and given.directory and os.path.abspath(args.directory) != os.path.normpath(given.directory):
-        raise RequestRefused("refused", f"{settings.path} names another data directory, {given.directory}")
+        why = f"{settings.path} names another data directory, {given.directory}"
+        raise RequestRefused("refused", f"{why}: use that one, or change [database] directory")
     data = Directory(given.directory or os.path.abspath(args.directory or _find_only_debian_cluster()))
     if not data.version and not data.debian_config_directory() and not given.directory:
         raise RequestRefused("refused", f"{data.path} is not a data directory of PostgreSQL: pg_createcluster makes one")

@@ -66,7 +66,7 @@ class Link:
     def fetch_prospect(self) -> Prospect:
         found: Prospect = self.daemon.request("drill", {"node": self.node})
         if found["token"] not in ("", self.token):
-            raise RequestRefused("busy", "another drill is in progress")
+            raise RequestRefused("busy", "another drill is in progress; wait for its end")
         return found
 
     def fetch_echo(self) -> Echo | None:

@@ -104,7 +104,7 @@ def run_hook(args: argparse.Namespace) -> int:
         complain(f"{args.name} has no verb {verb!r}" + (did_you_mean(verb, hook.verbs) or f"; one of {', '.join(hook.verbs)}"))
         return EX_USAGE
     if hook.program is None:
-        raise RequestRefused("not-used", f"the hook {args.name} is not used: {hook.setting} is not set")
+        raise RequestRefused("not-used", f"the hook {args.name} is not used: {hook.setting} is not set; set it first")
     if problem := _why_not_runnable(hook.program):
         raise ConfigError(hook.program, 0, problem)
     if not args.dry_run and verb not in ("status", *COPYING):

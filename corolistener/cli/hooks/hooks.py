@@ -87,7 +87,9 @@ def require_installable(uri: str | None, directory: Path) -> None:
     place = directory / hypervisor_kind_of(uri).hook
     found = _read_installed_hook(place)
     if found is not None and MARK not in found:
-        raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
+        raise RequestRefused(
+            "foreign-file", f"{place} was not created by corolistener and is left unchanged; give it another name"
+        )
     if not directory.parent.is_dir():
         raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
 

@@ -46,7 +46,7 @@ class Move:
         """Return the file that lists the node again. Raises RequestRefused if that file would undo another change."""
         moved = _with_version_and_arbiter_of(self.conf_with_new_addresses(), text)
         if text not in (moved, _with_version_and_arbiter_of(with_node_removed(self.before, self.node), text)):
-            raise RequestRefused("refused", f"another change of {self.path} came in between")
+            raise RequestRefused("refused", f"another change of {self.path} came in between; see `corolistener config show`")
         return moved
 
 

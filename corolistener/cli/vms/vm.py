@@ -3,6 +3,7 @@
 import argparse
 import json
 import re
+import time
 from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
@@ -10,8 +11,9 @@ from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, complain, forbid_combination, parse_list_argument, parse_node_list
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
+from corolistener.client import Client
 from corolistener.core.model.preferences import SCORE_MOST
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, means_no_value
 from corolistener.text import render, vm_text
@@ -19,6 +21,8 @@ from corolistener.text import render, vm_text
 ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "prefer", "failback", "manage")
+REREAD_S = 2.0
+"""How long `vm set --manage yes` waits for the node to read the changed VM."""
 SCORE = 100
 """The score of a preferred node that is given without one."""
 
@@ -177,7 +181,7 @@ def _run_uri(args: argparse.Namespace) -> int:
 
 def _fetch_vm_and_names(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
     """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
-    found = session.require_vm(args.config, args.name)
+    found = session.require_vm(args.config, args.name, starts=args.action in ("start", "restart"))
     return found, session.fetch_node_names(args.config)
 
 
@@ -229,7 +233,10 @@ def _run_set(args: argparse.Namespace) -> int:
         except RequestRefused as refused:
             rest = f"; not changed: {vm_text.join_words(names[at:])}" * (len(names) > 1)
             raise RequestRefused(refused.code, refused.why + rest) from None
-        print(f"{name} has these settings already" if name in unchanged else f"{name} is changed", flush=True)
+        if wanted.get("managed") and unmanaged.is_bound_to_its_node(why := _reread_why_unmanaged(args.config, name)):
+            print(f"{name} stays unmanaged: {why}; {unmanaged.advice_for_unmanaged_vm(name, why)}", flush=True)
+        else:
+            print(f"{name} has these settings already" if name in unchanged else f"{name} is changed", flush=True)
     preferred = [node for node, _ in args.prefer or ()]
     session.print_node_names(args.config, [*(args.nodes or ()), *preferred])
     return 0
@@ -245,6 +252,21 @@ def _has_policy(vm: Vm, wanted: dict[str, Any]) -> bool:
         elif value != present[key]:
             return False
     return True
+
+
+def _reread_why_unmanaged(config: str | None, name: str) -> str:
+    """Return why the VM is unmanaged after `--manage yes`, or ''. Its node reads it anew, and may find another obstacle."""
+    ends = time.monotonic() + REREAD_S
+    with session.open_reader(config) as daemon:
+        while (why := _why_unmanaged(daemon, name)) == unmanaged.LET_GO and time.monotonic() < ends:
+            time.sleep(waiting.POLL_S)
+    return why
+
+
+def _why_unmanaged(daemon: Client, name: str) -> str:
+    if (vm := session.find_vm(daemon, name)) is not None:
+        return vm["unmanaged"]
+    return next((each["why"] for each in session.fetch_vm_summary(daemon)["unmanaged"] if each["name"] == name), "")
 
 
 def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:

@@ -47,7 +47,9 @@ def on_request(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
         case _:
             assert_never(event)
     if why or not s.group.joined:
-        s.out.emit(Answer(event.request, True, "refused", (("why", why or "corosync is not connected"),)))
+        s.out.emit(
+            Answer(event.request, True, "refused", (("why", why or "corosync is not connected: start it on this node"),))
+        )
         return
     s.out.emit(Multicast(message))
     s.requests.uncommitted.append(Uncommitted(event, Instant(now + WAIT_MS), delay_ms))
@@ -85,7 +87,8 @@ def _why_confirm_is_refused(s: OperatorsScope, node: NodeId) -> str:
         mend = f"repair its daemon, or `corolistener fence {presence.command_argument(s, node)}` gives them up"
         return f"{presence.node_name(s, node)} is held, and its VMs run: {mend}"
     if presence.is_present(s, node) or node in s.group.ring_nodes:
-        return f"{presence.node_name(s, node)} is here: only a node that is gone can be confirmed"
+        way = "if its power was cut just now, repeat this command in some seconds"
+        return f"{presence.node_name(s, node)} is here: only a node that is gone can be confirmed; {way}"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
         return f"{presence.node_name(s, node)} never was part of this cluster's quorum"
     return alone.why_half_is_barred(s)
@@ -93,7 +96,7 @@ def _why_confirm_is_refused(s: OperatorsScope, node: NodeId) -> str:
 
 def _why_opening_is_refused(s: OperatorsScope, now: Instant) -> str:
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
-        return "this node is not part of a quorum"
+        return "this node is not part of a quorum: ask on another node, or see `corolistener status`"
     if why := side_text.why_cannot_go_on_alone(s, now):
         return why
     if s.replica.open:

@@ -86,7 +86,7 @@ def _new_mirror_row(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     first = _require_host_with_room(s, request.node, request.size)
     peer = request.peer or _find_only_peer(s, request.node, request.degraded)
     if peer == request.node:
-        raise Refusal("refused", "a mirror needs two different hosts")
+        raise Refusal("refused", "a mirror needs two different hosts; name the other one with --with")
     is_alone = request.degraded and _is_host_down(s, peer)
     if is_alone:
         second = MirrorHost(first.group, _last_known_address(s, peer))
@@ -169,7 +169,10 @@ def _row_after_repeated_create(s: OperatorsScope, row: Mirror, request: MirrorRe
     ):
         raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
     if users := s.mirrors.users.get(row.name):
-        raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written")
+        raise Refusal(
+            "refused",
+            f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written; choose another name",
+        )
     report = knowledge.copy_report(s, row, row.home)
     free = _is_removed_or_proven_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:
@@ -206,7 +209,7 @@ def _fence_confirm_hint(s: OperatorsScope, node: NodeId) -> str:
 
 def _row_after_fill(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     if row.stage is MirrorStage.CREATING:
-        raise Refusal("refused", f"{row.name} is still being made")
+        raise Refusal("refused", f"{row.name} is still being made; ask again in a moment")
     if row.home != node:
         raise Refusal("refused", f"a command on {presence.node_name(s, row.home)} has taken {row.name} over")
     return replace(row, stage=MirrorStage.READY)

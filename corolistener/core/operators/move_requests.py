@@ -6,6 +6,7 @@ from corolistener.core.model import needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Placed, Rows
+from corolistener.core.operators import ways
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -36,12 +37,13 @@ def begin_requested_move(
         stopped = () if live else inputs.vms_with_instance(s, [row])
         if why := inputs.why_vms_do_not_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
-            raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}")
+            raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}; {ways.ANOTHER_NODE}")
         admission.check_move(row, to, others)
     else:
         planned = migration.choose_other_node(s, row, live, others)
         if planned.owed:
-            raise Refusal("no-room", f"no other node takes {name}: {inputs.format_refusals(planned.owed[0].refusals)}")
+            why = inputs.format_refusals(planned.owed[0].refusals)
+            raise Refusal("no-room", f"no other node takes {name}: {why}; {ways.advice_without_target(s, row.node)}")
         if others:  # they may be linked only by a VM on another node, and then be planned separately
             return begin_requested_move(s, row, planned.placements[0].node, live, admission)
         admission.check_move(row, planned.placements[0].node)
@@ -108,7 +110,7 @@ def decide_balance(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
     if agenda.by:
         raise Refusal("busy", f"a balance by {agenda.by} is in progress; `corolistener balance --cancel` ends it")
     if why := calm.why_not_calm(s) or ("an automatic move is in progress" if agenda.begun else ""):
-        raise Refusal("busy", f"nothing is balanced now: {why}")
+        raise Refusal("busy", f"nothing is balanced now: {why}; repeat the command when that is over")
     moves = voluntary.plan_for_operator(s, request.most).moves
     if not moves:
         raise Refusal("nothing-to-do", "no move would improve the placement")

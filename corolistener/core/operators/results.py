@@ -19,7 +19,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.wish import Goal
-from corolistener.core.operators import node_results
+from corolistener.core.operators import node_results, ways
 from corolistener.core.operators.following import (
     NAMED_MOST,
     UNSTORED,
@@ -134,7 +134,7 @@ def _vm_request_result(
     if not is_change_settled(s, each):
         return None
     if row.frozen:
-        return f"{request.name} is frozen: it {row.frozen}"
+        return ways.describe_frozen_vm(s, row)
     if isinstance(request, CancelRequest):
         return _cancel_stop_result(s, row) if request.stop else _cancel_migration_result(s, row, each.where)
     if isinstance(request, MoveRequest):
@@ -283,7 +283,7 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
             else None
         )
     if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
-        return f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where)}"
+        return f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, is_up=True)}"
     return _why_given_up_everywhere(s, row)
 
 
@@ -295,7 +295,8 @@ def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
             continue
         if inputs.choose_nodes(s, [row], (*row.tried, row.node)).owed:
             tried = ", ".join(presence.node_name(s, node) for node in row.tried)
-            more = (tried and f"failed to run on {tried}", holds.advice_for_tied_vm(row.vm, where), "the cluster will retry")
+            advice = holds.advice_for_tied_vm(row.vm, where, is_up=True)
+            more = (tried and f"failed to run on {tried}", advice, "the cluster will retry")
             why = f"{trouble.name} does not run: {where}: {trouble.why or 'it does not stay running'}, given up"
             return "; ".join(filter(None, (why, *more)))
     return None

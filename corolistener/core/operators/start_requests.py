@@ -12,12 +12,13 @@ from corolistener.core.model.migration import outside
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Goal
+from corolistener.core.operators import ways
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import choices, holds, inputs
 from corolistener.core.placement.planner import Placement
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
     StartRequest,
@@ -102,7 +103,7 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
     code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
     if code or _would_lack_data(s, row, away):
-        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where)}")
+        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, here)}")
     return row
 
 
@@ -135,11 +136,10 @@ def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if wishes.goal_of(s, row) is Goal.STOP:
         raise Refusal("runs", f"{name} is still shutting down on {presence.node_name(s, row.node)}: ask again when it is off")
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
-        raise Refusal(
-            "runs", f"{name} is on {presence.node_name(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
-        )
+        migrate = commands.vm_command(f"migrate --to {presence.command_argument(s, node)}", name)
+        raise Refusal("runs", f"{name} is on {presence.node_name(s, row.node)}: `{migrate}` or `relocate` moves it")
     if why := inputs.why_vm_does_not_fit(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
     return replace(anew, node=node)
 
 
@@ -161,14 +161,23 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
             raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
         return anew  # the master relocates the VM after a proof that the lost node runs nothing
     if s.replica.ledger.proof_about(anew.node) is None:
-        why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
-        raise Refusal("no-proof", why)
+        why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing"
+        raise Refusal("no-proof", f"{why}; {_advice_without_proof(s, anew.node)}")
     for other in s.group.present:
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
             raise Refusal("runs", f"{name} is on {presence.node_name(s, other)} as well: destroy that instance first")
     if why := inputs.why_vm_does_not_fit(s, anew.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
     return replace(anew, node=node, frozen="")
+
+
+def _advice_without_proof(s: OperatorsScope, node: NodeId) -> str:
+    """A node that may be held cannot be confirmed, and its VMs probably run."""
+    if node_state_of(s, node) is not NodeState.LOST:
+        return "see `corolistener status`"
+    name = presence.node_name(s, node)
+    confirm = f"corolistener fence --confirm {presence.command_argument(s, node)}"
+    return f"bring {name} back; only if you are certain that {name} is off, run `{confirm}`"
 
 
 def _log_new_placement(s: OperatorsScope, before: Placed, row: Placed) -> None:
@@ -180,4 +189,6 @@ def _log_new_placement(s: OperatorsScope, before: Placed, row: Placed) -> None:
 
 def unmanaged_vm_refusal(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
     """Return the refusal for a VM that runs, but is not managed."""
-    return Refusal("unmanaged", f"{name} is not managed; runs on {presence.node_name(s, node)}: {report.unmanaged}")
+    where = presence.node_name(s, node)
+    way = unmanaged.advice_for_unmanaged_vm(name, report.unmanaged, where)
+    return Refusal("unmanaged", f"{name} is not managed; runs on {where}: {report.unmanaged}; {way}")

@@ -11,7 +11,7 @@ from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import closed, inputs, storage
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
     CancelRequest,
@@ -73,7 +73,9 @@ def _unknown_vm_refusal(s: OperatorsScope, name: VmName) -> Refusal:
         report = s.group.peers[node].inventory.by_name.get(name)
         if report is not None and report.unmanaged:
             return start_requests.unmanaged_vm_refusal(s, name, node, report)
-    return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
+    return Refusal(
+        "unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`; {unmanaged.adoption_advice(name)}"
+    )
 
 
 def _decide_forget(s: OperatorsScope, row: Placed, by: str) -> Rows:

@@ -12,6 +12,7 @@ from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed
+from corolistener.core.operators import ways
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import closed, holds
@@ -34,7 +35,7 @@ def find_refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal 
     if isinstance(request, CancelRequest):
         return None
     if row.frozen and not _is_allowed_while_frozen(s, request, row):
-        return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
+        return Refusal("frozen", ways.describe_frozen_vm(s, row))
     if row.to and not (isinstance(request, MoveRequest) and request.job and moves.may_user_job_take_over(row, request.to)):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
@@ -94,9 +95,12 @@ def _refusal_by_node_state(s: OperatorsScope, request: VmRequest, row: Placed) -
         case NodeState.LOST if isinstance(request, ForgetRequest) and may_vm_be_on(s, row):
             confirm = f"corolistener fence --confirm {presence.command_argument(s, row.node)}"
             return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
+        case NodeState.LOST if row.on:
+            outlook = "it is started elsewhere after a proof; repeat the command then, or see `corolistener status`"
+            return _refusal_on_absent_node(s, request, row, f"{where}, which is not here: {outlook}")
         case NodeState.LOST | NodeState.OFF:
-            outlook = ": it is started elsewhere after a proof" if row.on else ""
-            return _refusal_on_absent_node(s, request, row, f"{where}, which is not here{outlook}")
+            way = f"repeat the command once that node is back, or {row.vm.name} runs on another"
+            return _refusal_on_absent_node(s, request, row, f"{where}, which is not here: {way}")
         case _:
             assert_never(state)
 

@@ -11,10 +11,10 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
 
-def advice_for_tied_vm(vm: Vm, node: str) -> str:
+def advice_for_tied_vm(vm: Vm, node: str, is_up: bool = False) -> str:
     """Return which data of the VM only its node has, and what an operator can type; '' if the VM has no such data.
 
-    `node` is the name of the VM's node.
+    `node` is the name of the VM's node. `is_up`: that node is a member, so it would keep the VM after a mere `--force`.
     """
     force = f"`{commands.vm_command('start --force', vm.name)}`"
     if (mark := outside.mark_of(vm)) is not None:
@@ -26,9 +26,12 @@ def advice_for_tied_vm(vm: Vm, node: str) -> str:
         use = commands.virsh_command("start", vm.name)
         saved = need_texts.format_need(Tie(needs.SAVED))
         return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
-    if data := needs.ties_of(vm):
-        return f"only {node} has {need_texts.join_needs(data)}: bring {node} back, or {_forced_start_advice(vm, force)}"
-    return ""
+    if not (data := needs.ties_of(vm)):
+        return ""
+    if is_up:
+        start = f"restore there what is missing, and `{commands.vm_command('start', vm.name)}` starts it on {node}"
+        return f"it needs {need_texts.join_needs(data)} on {node}: {start}; {_forced_start_advice(vm, ' --on NODE')}"
+    return f"only {node} has {need_texts.join_needs(data)}: bring {node} back, or {_forced_start_advice(vm)}"
 
 
 def advice_for_departed_vm(vm: Vm, mark: Mark) -> str:
@@ -42,9 +45,10 @@ def advice_for_departed_vm(vm: Vm, mark: Mark) -> str:
     return f"it may have left the cluster, so look at the target of its migration: {stop}; {force}"
 
 
-def _forced_start_advice(vm: Vm, force: str) -> str:
+def _forced_start_advice(vm: Vm, target: str = "") -> str:
     if blank := blank_state_warning(vm):
-        return f"`{commands.vm_command('start --blank-state', vm.name)}` starts it {blank}"
+        return f"`{commands.vm_command(f'start --blank-state{target}', vm.name)}` starts it {blank}"
+    force = f"`{commands.vm_command(f'start --force{target}', vm.name)}`"
     if needs.has_drifted(vm):
         return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
     if all(each.kind in needs.STATE for each in needs.ties_of(vm)):

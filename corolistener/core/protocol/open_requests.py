@@ -14,7 +14,7 @@ def refusal_without_master(number: int, quorate: bool, master: NodeId | None) ->
     if quorate and master is not None:
         return None
     why = "no node is master" if quorate else "this partition has no quorum"
-    return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
+    return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed; `corolistener status` shows the way on"),))
 
 
 def refusal_for_older_member(number: int) -> Answer:

@@ -228,8 +228,9 @@ def _why_in_doubt(s: StatusScope, row: Placed) -> str:
 
 def _advice_about_tied_data(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
-    waits = why == "given-up" or not presence.is_present(s, row.node) or ties_of(row.vm, LAST_DISKS) or ties_of(row.vm, SAVED)
-    return holds.advice_for_tied_vm(row.vm, presence.node_name(s, row.node)) if waits else ""
+    is_up = presence.is_present(s, row.node)
+    waits = why == "given-up" or not is_up or ties_of(row.vm, LAST_DISKS) or ties_of(row.vm, SAVED)
+    return holds.advice_for_tied_vm(row.vm, presence.node_name(s, row.node), is_up) if waits else ""
 
 
 def _why_start_is_blocked(s: StatusScope, row: Placed, state: str) -> str:

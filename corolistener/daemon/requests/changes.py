@@ -82,7 +82,7 @@ async def retire_fence_agents_after(
             base = await run_in_thread(local.shared.store.read_installed)
             current = local.core.shared_settings_reports()[0]
             if shared.version_and_checksum(base) != current:
-                raise RequestRefused("conflict", "this node lacks the shared settings in force")
+                raise RequestRefused("conflict", "this node lacks the shared settings in force; ask on another node")
             text = shared.toml_body(base, str(local.shared.store.path))
             edited = await run_in_thread(partial(_without_fence_agents_of, text, change.id, name))
             if edited != text:

@@ -67,7 +67,7 @@ class Past:
         Fields are cut at 500 characters."""
         place = self._node.settings.event_store_location()
         if place is None:
-            raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"')
+            raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"; change that setting')
         read = partial(_read_newest_events, [each for each in place if each], _parse_events_query(request.args))
         try:
             async with asyncio.timeout(READ_S), self._reading:
@@ -76,7 +76,7 @@ class Past:
                 self._thread = start_thread(read)
                 events = await await_shielded(asyncio.wrap_future(self._thread))
         except TimeoutError:
-            raise RequestRefused("timeout", f"the store did not answer within {READ_S:g} s") from None
+            raise RequestRefused("timeout", f"the store did not answer within {READ_S:g} s; try again") from None
         if events is None:
             raise RequestRefused("no-store", "the store cannot be read; `corolistener events` says why")
         return {"events": events}
@@ -114,7 +114,7 @@ class Past:
                 await asyncio.sleep(PAUSE_S)
                 program, output = await self._programs.run_with_output(("nice", *self._program, *words), b"")
         except TimeoutError:
-            raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s") from None
+            raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s; try again") from None
         except OSError as error:
             raise RequestRefused("failed", f"`corolistener {words[0]}` cannot be run: {error.strerror}") from None
         if program.code:

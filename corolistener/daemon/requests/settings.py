@@ -30,9 +30,8 @@ class SettingsRequests:
             raise RequestRefused("bad-request", "settings-change: `text` and `base` must be strings")
         current = self._node.core.shared_settings_reports()[0]
         if base not in (None, current.sha256):
-            raise RequestRefused(
-                "conflict", f"version {current.version} of the shared settings has replaced the edited version"
-            )
+            why = f"version {current.version} of the shared settings has replaced the edited version"
+            raise RequestRefused("conflict", f"{why}; repeat the change")
         await self._operators.change_settings(await stage_next_settings(self._node, text, current), current)
         return self._shared_settings_status()
 

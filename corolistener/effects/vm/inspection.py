@@ -13,7 +13,7 @@ from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.ties import Tie, TieCause
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Losses, Need
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm import jobs
@@ -40,7 +40,6 @@ from corolistener.ids import NodeId, VmName
 LOOKS_MOST = 5
 VIRTIOFS_MIGRATES = 10_005_000
 DEFINITION = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
-NOT_SHARED = "not on shared storage"
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
 
@@ -476,12 +475,12 @@ def _allowed_nodes(policy: Policy, local: str, me: NodeId) -> frozenset[NodeId] 
 
 def _why_unmanaged(policy: Policy, local: str, manage: Manage) -> str:
     if policy.managed is False:
-        return "its metadata says manage no"
+        return unmanaged.LET_GO
     match manage:
         case Manage.SHARED:
-            return f"{NOT_SHARED}: {local}" if local else ""
+            return f"{unmanaged.NOT_SHARED}: {local}" if local else ""
         case Manage.TAGGED:
-            return "" if policy.managed else "its metadata does not say manage yes"
+            return "" if policy.managed else unmanaged.NOT_TAGGED
         case Manage.ALL:
             return ""
 

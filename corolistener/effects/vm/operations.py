@@ -37,11 +37,12 @@ from corolistener.core.protocol.events import (
     Result,
 )
 from corolistener.core.protocol.reasons import Reason
+from corolistener.core.protocol.unmanaged import is_bound_to_its_node
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, libvirt_error_code, libvirt_error_message
 from corolistener.effects.vm.drivers import latch, preparing
 from corolistener.effects.vm.drivers.qemu import RESUMED_AFTER_DUMP, Qemu
-from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find_domain, has_job_in_progress
+from corolistener.effects.vm.inspection import DEFINITION, find_domain, has_job_in_progress
 from corolistener.effects.vm.meanings import IN_JOB, Job, Meaning, meaning_of_state
 from corolistener.effects.vm.starting import (
     Text,
@@ -151,7 +152,7 @@ def start_vm_paused(call: Call, action: StartVm, text: Text, keep: Keep, me: Nod
         if why:
             return Outcome(Result.REFUSED, why)
         domain = ensure_defined(call, connection, domain, action.vm, found, keep, facts)
-        if (why := call.guard(domain, True)) and not (own and why.startswith(NOT_SHARED)):
+        if (why := call.guard(domain, True)) and not (own and is_bound_to_its_node(why)):
             raise EffectError("StartVm", f"it would not be ours: {why}")
         if domain.hasManagedSaveImage():
             # Never start with a saved memory image: libvirt would restore that memory, even if another node has changed the

@@ -13,10 +13,10 @@ from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import Defined, ObservedInstance
 from corolistener.core.protocol.requests import Policy
+from corolistener.core.protocol.unmanaged import LET_GO
 from corolistener.ids import VmName
 from corolistener.wire import values
 
-LET_GO = "its metadata says manage no"
 UUID = "uuid-of-"
 REVISED = "-at-"
 """The separator in a simulated VM definition between the hash and the time of the last change."""

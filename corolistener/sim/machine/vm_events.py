@@ -21,11 +21,12 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
+from corolistener.core.protocol.unmanaged import LET_GO
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
 from corolistener.sim.machine.executions import NEWS_MS
-from corolistener.sim.machine.instances import LET_GO, Instance, definition_event, with_disks
+from corolistener.sim.machine.instances import Instance, definition_event, with_disks
 from corolistener.sim.machine.vm_jobs import Answer, Guest, Job
 
 Tell = Callable[[Event], None]

@@ -2,7 +2,7 @@
 
 from corolistener.core.model.needs import mirrors_of, volumes_of
 from corolistener.core.model.vm import Vm
-from corolistener.sim.machine.instances import LET_GO
+from corolistener.core.protocol.unmanaged import LET_GO
 from corolistener.sim.machine.vm_storage import StorageClient
 
 

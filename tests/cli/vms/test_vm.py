@@ -22,6 +22,7 @@ from cli.setup.test_config import CONF
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import Found
 from corolistener.client import connect, connect_admin
+from corolistener.core.protocol import unmanaged
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.errors import RequestRefused
@@ -413,6 +414,39 @@ def test_a_vm_of_this_node_comes_under_our_care(typed: Type, scene: Scene) -> No
     assert typed("vm", "set", "ghost", "--manage", "yes").err.startswith("corolistener: no managed vm is named ghost")
 
 
+LOCAL_BACKING_FILE = "not on shared storage: /var/lib/libvirt/images/base.qcow2"
+
+
+@pytest.mark.parametrize("verb", ["show", "start", "migrate"])
+def test_a_vm_with_a_local_file_is_advised_to_move_it(typed: Type, scene: Scene, verb: str) -> None:
+    scene.operators.unmanaged = lambda: [("printer", LOCAL_BACKING_FILE)]
+    done = typed("vm", verb, "printer")
+    assert done.status == 1
+    assert "base.qcow2; move that disk or backing file to the shared storage" in done.err
+    assert "--manage" not in done.err
+
+
+@pytest.mark.parametrize("why", [LOCAL_BACKING_FILE, unmanaged.LET_GO])
+def test_manage_yes_says_that_a_local_file_keeps_the_vm_unmanaged(typed: Type, scene: Scene, why: str) -> None:
+    readings = [why, why, LOCAL_BACKING_FILE]
+
+    async def edit(name: str, policy: object) -> None:
+        assert name == "printer"
+
+    scene.operators.unmanaged = lambda: [("printer", readings.pop(0) if readings else LOCAL_BACKING_FILE)]
+    scene.operators.edit = edit
+    done = typed("vm", "set", "printer", "--manage", "yes")
+    assert done.status == 0
+    assert done.out.startswith(f"printer stays unmanaged: {LOCAL_BACKING_FILE}; move that disk")
+
+
+@pytest.mark.parametrize("words", ["start new", "start web2", "restart new", "show new", "set new --manage yes"])
+def test_a_vm_that_is_only_defined_is_started_with_virsh(typed: Type, scene: Scene, words: str) -> None:
+    done = typed("vm", *words.split())
+    assert done.status == 1
+    assert f"run `virsh start {words.split()[1]}` on its host" in done.err
+
+
 # -- nodes
 
 
@@ -515,7 +549,8 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     assert "cannot start: on n2 without bridge vmbr9\n" in shown
     assert "cannot fail over" not in shown
     done = typed("vm", "migrate", "big", "--to", "n2")
-    assert done.err == "corolistener: big does not fit on n2: missing there: bridge vmbr9\n"
+    way = "choose another node, or remove that obstacle"
+    assert done.err == f"corolistener: big does not fit on n2: missing there: bridge vmbr9; {way}\n"
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
     assert "cannot fail over: no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
@@ -547,7 +582,8 @@ def test_fence_waits_for_the_proof(typed: Type, scene: Scene) -> None:
 def test_without_a_quorum_nothing_is_ordered(typed: Type, scene: Scene) -> None:
     scene.play("agent n1 fails", "cut n1 | n2 n3", "advance 20s")
     for words in (("vm", "stop", "web"), ("drain", "3"), ("maintenance", "3", "on")):
-        assert typed(*words) == (1, "", "corolistener: this partition has no quorum; nothing was changed\n")
+        way = "`corolistener status` shows the way on"
+        assert typed(*words) == (1, "", f"corolistener: this partition has no quorum; nothing was changed; {way}\n")
     assert "nothing can be planned" in typed("plan", "--lose", "3").err
     rows = {line.split()[0]: line for line in typed("vm", "list").out.splitlines()}
     assert ("suspended" in rows["web"], "in-doubt" in rows["db"]) == (True, True)

@@ -1,0 +1,29 @@
+"""Why a node does not manage a VM, and what changes that.
+
+Reports carry only these texts, also those of earlier releases. So no text may change.
+"""
+
+from corolistener.core.protocol import commands
+
+LET_GO = "its metadata says manage no"
+NOT_TAGGED = "its metadata does not say manage yes"
+NOT_SHARED = "not on shared storage"
+"""A colon and the disk or device follow."""
+
+
+def is_bound_to_its_node(why: str) -> bool:
+    return why.startswith(NOT_SHARED)
+
+
+def adoption_advice(name: str) -> str:
+    """Return the advice for a name that the cluster does not know."""
+    start = commands.virsh_command("start", name)
+    return f"if it is only defined in libvirt, run `{start}` on its host: the cluster adopts a VM when it runs"
+
+
+def advice_for_unmanaged_vm(name: str, why: str, node: str = "") -> str:
+    """Return what makes the cluster manage the VM. `node`: the name of the VM's node, or '' for this node."""
+    there = f" on {node}" if node else ""
+    if is_bound_to_its_node(why):
+        return f"move that disk or backing file to the shared storage{there}, or remove it from the VM's definition"
+    return f"`{commands.vm_command('set --manage yes', name)}` changes that{there}"
