@@ -7,7 +7,8 @@ from corolistener.core.model.reports import UNPROTECTED_NAMED_MOST
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
-ABSENT, UNLISTED = "absent", "unlisted"
+ABSENT = "absent"
+UNLISTED = "unlisted"
 NOT_ADOPTED = "the cluster has not adopted it yet"
 
 
