@@ -44,7 +44,7 @@ class Cluster:
 def test_a_new_mirror_needs_two_able_hosts():
     alone = Cluster(mirrors="mirrors=n1")
     assert "needs a second member" in alone.refusal("create")
-    assert "n2 is no member, or has no [vms] mirror_group" in alone.refusal("create", peer=2)
+    assert "n2 has reported no [vms] mirror_group" in alone.refusal("create", peer=2)
     three = Cluster(nodes="3", mirrors="mirrors=n1,n2,n3")
     assert "choose one with --with" in three.refusal("create")
     assert "two different hosts" in three.refusal("create", peer=1)
@@ -142,7 +142,7 @@ def test_two_hosts_with_one_volume_group_get_no_new_mirror():
 
 def test_a_degraded_mirror_chooses_the_host_that_is_down():
     three = Cluster(*WEB, nodes="3")
-    assert "n3 is no member, or has no [vms] mirror_group" in three.refusal("create", name="db", peer=3, degraded=True)
+    assert "n3 has reported no [vms] mirror_group" in three.refusal("create", name="db", peer=3, degraded=True)
     assert "is no member" in three.refusal("create", name="db", peer=9, degraded=True)
     three.offer(why="there is no volume group vg0")
     assert "on n2, there is no volume group" in three.refusal("create", name="db", id="d" * 16)
