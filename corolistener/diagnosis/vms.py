@@ -116,8 +116,12 @@ def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("vms-suspended", WARNING)
 def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
+    disallowed = {node["id"] for node in answers["nodes"] if "disallowed" in node["why"]}
     for group in _groups_with_problem(answers, "vms-suspended"):
-        yield _group_fault(group, names, "suspended", "its node has no lease, or is not readmitted yet")
+        why = "its node has lost its lease"
+        if all(vm["node"] in disallowed for vm in group["vms"]):
+            why = "its node is not readmitted yet"
+        yield _group_fault(group, names, "suspended", why)
 
 
 @rule("vms-in-doubt", WARNING)
