@@ -58,6 +58,8 @@ def describe_silent_libvirt(s: MirrorsScope, node: NodeId) -> str:
 
 def describe_closed_node(s: MirrorsScope, node: NodeId, why: Closed) -> str:
     """Return a sentence for a refusal, with the remedy if there is one."""
+    if why is Closed.SETTINGS:
+        return f"{presence.node_name(s, node)} has no hypervisor, and runs no VMs"
     text = f"{presence.node_name(s, node)} takes no VMs now: {WORDS[why]}"
     if why is Closed.MAINTENANCE and not s.replica.ledger.maintenance[node].incarnation:
         return f"{text}; `corolistener maintenance {presence.command_argument(s, node)} off` ends that"
