@@ -42,7 +42,7 @@ class Stage(TypedDict):
 class Pinned(FromNode):
     """A VM that cannot fail over."""
 
-    refusals: Annotated[list[Refusal], "Why no other node could run the VM. Empty if the VM is frozen."]
+    refusals: Annotated[list[Refusal], "Why no other node could run the VM. Empty if the VM is in conflict."]
 
 
 class AnyLosses(TypedDict):

@@ -230,7 +230,7 @@ def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
             yield "load", f"{found['load_percent']} % of the memory without the biggest node"
         times = status["failover"]["endurance"] if "failover" in status else None
         if times is not None and found["any"] and found["covered"]:
-            yield "failover", f"the VMs of a dead node are restarted {failover_time.describe_restart_time(times)}"
+            yield "failover", f"the VMs of a dead node fail over {failover_time.describe_restart_time(times)}"
 
 
 def describe_tolerance(found: Tolerance, unprotected: int) -> str:

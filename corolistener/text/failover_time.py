@@ -4,7 +4,7 @@ from corolistener.answers.vms import Endurance
 
 
 def describe_restart_time(figures: Endurance) -> str:
-    """Return when the VMs are restarted."""
+    """Return when the VMs fail over."""
     failover_ms, agents, lock_ms = figures["failover_ms"], figures["agents"], figures["lock_ms"]
     proven = _describe_proof_time(failover_ms, agents)
     if lock_ms is None:

@@ -125,7 +125,7 @@ NOT_STARTED = {
     "given-up": "its node cannot keep it running",
     "disks": "its definition has other disks than it last ran with",
     "may-have-left": "it may run on a host outside the cluster",
-    "frozen": "frozen, so the cluster does not act on it",
+    "frozen": "in conflict, so the cluster does not act on it",
     "panic": "VMs are not started or moved during a panic",
     "disarmed": "VMs are not started or moved while the cluster is disarmed",
     "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use "

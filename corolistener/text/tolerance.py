@@ -80,7 +80,7 @@ def report_lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
             (
                 each["vm"],
                 vm_text.node_name(names, each["from"]),
-                vm_text.describe_refusals(why) if (why := each["refusals"]) else "frozen",
+                vm_text.describe_refusals(why) if (why := each["refusals"]) else "in conflict",
             )
             for each in found["pinned"]
         ]

@@ -120,7 +120,7 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     if problem := vm["storage_problem"]:
         yield problem
     if vm["frozen"]:
-        yield f"frozen: it {vm['frozen']}"
+        yield f"in conflict: it {vm['frozen']}"
     if vm["unmanaged"]:
         yield f"not in our care any more: {vm['unmanaged']}"
     for other in vm["others"]:
@@ -406,7 +406,7 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     yield from (line for each in answer["placements"] for line in placement_loss_lines(each, names))
     yield from (local_network_warning(each, names) for each in answer["local_networks"])
     stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
-    stay += [(each["vm"], node_name(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
+    stay += [(each["vm"], node_name(names, each["from"]), f"in conflict: it {each['why']}") for each in answer["frozen"]]
     for left in answer["unprotected_by_node"]:
         stay += [(each["name"], node_name(names, left["node"]), f"unmanaged: {each['why']}") for each in left["vms"]]
     if stay:

@@ -126,7 +126,7 @@ def describe_endurance(figures: Endurance, settings: Settings) -> list[str]:
     if lease_ms:
         limit = format_seconds(lease_ms // 2)  # TCP doubles its pauses, so the silence may be twice the outage
         lines.append(f"guests may get I/O errors if their NFS server is cut off for more than {limit}, unless {COURTESY}")
-    lines.append(f"the VMs of a dead node are restarted {describe_restart_time(figures)}")
+    lines.append(f"the VMs of a dead node fail over {describe_restart_time(figures)}")
     return lines
 
 

@@ -75,7 +75,7 @@ def _cluster_lines(status: Diagnosed, knows_time: bool) -> Iterator[str]:
         yield f"Missing: another node that can run these VMs; {pinned['remedy']}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
         if knows_time:
-            yield f"{YES}. The VMs of a dead node are restarted {describe_restart_time(figures)}."
+            yield f"{YES}. The VMs of a dead node fail over {describe_restart_time(figures)}."
         else:
             yield f"{YES}. The VMs of a dead host are restarted; `corolistener plan --lose NODE` on a host says when."
         if pinned:

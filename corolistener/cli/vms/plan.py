@@ -78,5 +78,5 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
         print_lines(vm_text.forecast_lines(planned, names, f"if {which} were lost"))
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
             when = failover_time.describe_restart_time(times)
-            print(f"the VMs of a dead node are restarted {when}")
+            print(f"the VMs of a dead node fail over {when}")
     return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

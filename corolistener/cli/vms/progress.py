@@ -201,7 +201,7 @@ class Draining:
         except RequestRefused:  # the ledger is closed, for example during a change of master
             return []
         owed = [f"{each['vm']}: {vm_text.describe_refusals(each['refusals'])}" for each in planned["owed"]]
-        return owed + [f"{each['vm']}: frozen: it {each['why']}" for each in planned["frozen"]]
+        return owed + [f"{each['vm']}: in conflict: it {each['why']}" for each in planned["frozen"]]
 
     def describe_result(self, daemon: Client, node: int) -> str:
         answer = session.fetch_vms(daemon, node=node)

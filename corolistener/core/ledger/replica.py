@@ -171,7 +171,7 @@ def _why_vm_must_stay(
     left = [node for node in before.holders if node not in row.holders]
     kept = [node for node in left if after.proof_about(node) is None and (row.frozen or not released(before, node))]
     if before.frozen and not panic and kept:
-        return f"{name} is frozen: {before.frozen}"
+        return f"{name} is in conflict: {before.frozen}"
     unproven = [node for node in left if after.proof_about(node) is None and not released(before, node)]
     if unproven:
         return f"{name} moved from node {unproven[0]} without a proof"

@@ -100,7 +100,7 @@ def _track_drain_result(s: OperatorsScope, each: Followed, node: NodeId) -> Resu
 
 def _unmovable_vms(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:
     """Return those of the VMs `left` that this drain cannot move, with the reasons."""
-    stay = {row.vm.name: f"frozen: it {row.frozen}" for row in left if row.frozen}
+    stay = {row.vm.name: f"in conflict: it {row.frozen}" for row in left if row.frozen}
     for row in left:
         failures = each.failures.get(row.vm.name, [])
         spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)

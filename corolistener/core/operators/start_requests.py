@@ -158,7 +158,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
     if node in (NodeId(0), anew.node):
         if anew.frozen:
             mend = commands.vm_command("start --on NODE", name)
-            raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
+            raise Refusal("frozen", f"{name} is in conflict: it {anew.frozen}; `{mend}` after a proof")
         return anew  # the master relocates the VM after a proof that the lost node runs nothing
     if s.replica.ledger.proof_about(anew.node) is None:
         why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing"

@@ -38,4 +38,4 @@ def describe_frozen_vm(s: OperatorsScope, row: Placed) -> str:
     way = f"see `{commands.vm_command('show', name)}`, and keep only one instance of that name"
     if seconds and reports.get(row.node) is not None and not row.to:
         way = f"on {presence.node_name(s, seconds[0])}, `{commands.virsh_command('destroy', name)}` ends the second instance"
-    return f"{name} is frozen: it {row.frozen}; {way}"
+    return f"{name} is in conflict: it {row.frozen}; {way}"

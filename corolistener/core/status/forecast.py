@@ -102,7 +102,7 @@ def why_reset_would_harm(s: StatusScope, node: NodeId, rows: list[Placed]) -> st
     if held := holds_endangered_by_loss(s, lost):
         return f"the hold of {presence.format_node_names(s, held)} would end too"
     if frozen := [row.vm.name for row in rows if row.frozen]:
-        return f"{frozen[0]} is frozen"
+        return f"{frozen[0]} is in conflict"
     names = {row.vm.name for row in rows}
     plan = inputs.choose_nodes(s, [*rows, *_vms_of_other_lost_nodes(s)], lost, sure=True)
     if owed := [each for each in plan.owed if each.vm.name in names]:

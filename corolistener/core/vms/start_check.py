@@ -88,7 +88,7 @@ def _why_not_startable_here(s: VmsScope, row: Placed, instance: Instance | None,
     if s.instances.unadmitted or s.isolation.active:
         return "this node lost its lease and has not been readmitted yet"
     if row.frozen:
-        return f"{name} is frozen: it {row.frozen}"
+        return f"{name} is in conflict: it {row.frozen}"
     if not replication.is_committed(s, name, replication.committed_index(s)):
         return f"the placement of {name} is not on the disks of a majority of nodes yet"
     if instance is not None and row.node == s.me and instance.failures.exhausted == row.generation:

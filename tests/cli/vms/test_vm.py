@@ -181,7 +181,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
     rows = {line.split()[0]: line for line in typed("vm", "list").out.splitlines()}
     assert "down" in rows["odd"]
     assert rows["odd"].endswith("its node cannot keep it running; n1: internal error, given up")
-    assert "frozen: it was started by hand on n2; suspended on n2 as well, started by hand" in rows["db"]
+    assert "in conflict: it was started by hand on n2; suspended on n2 as well, started by hand" in rows["db"]
     told = typed("status").out
     assert "VMs:          1 down, 2 running\n" in told
     assert "error:        odd on n1 is down: its node cannot keep it running" in told

@@ -80,7 +80,7 @@ def test_nothing_starts_before_the_watchdog_is_armed() -> None:
 
 def test_frozen() -> None:
     teller = cluster("vm create a on n1", "settle", "vm start a on n2", "advance 2s")
-    assert refusal(teller, 1) == "a is frozen: it was started by hand on n2"
+    assert refusal(teller, 1) == "a is in conflict: it was started by hand on n2"
 
 
 def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:

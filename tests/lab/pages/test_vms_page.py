@@ -65,14 +65,14 @@ def define_without_uuid(typist: Typist, n1: Node, n2: Node) -> None:
 
 def start_twice(typist: Typist, n1: Node, n2: Node) -> None:
     """The second instance gets another image, because QEMU's lock would stop it."""
-    show, destroy, listing = manual.steps("vms", "A frozen VM")
+    show, destroy, listing = manual.steps("vms", "A VM in conflict")
     n2.hypervisor.define("web", template(n1).replace("web.qcow2", "web.img").replace("'qcow2'", "'raw'"))
     assert "web belongs on n1" in typist.type("virsh start web", on=n2, code=1)
     n2.path(HOOK).unlink()
     n2.hypervisor.virsh("start", "web")
     typist.repeat(show)
     assert n2.hypervisor.states()["web"] == "paused"
-    assert "web is frozen" in typist.type("corolistener vm migrate web", code=1)
+    assert "web is in conflict" in typist.type("corolistener vm migrate web", code=1)
     typist.type(destroy)
     typist.repeat(listing)
     n2.cli("hooks", "install")

@@ -111,7 +111,7 @@ def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
         n1.hypervisor.virsh("start", "test")
         own = n1.hypervisor.processes()["test"]
         wait_for(lambda: noted(n1, "vm-frozen", vm="test"), "it is told")
-        wait_for(lambda: twin in listed(n2, "test") and "frozen" in listed(n2, "test"), "and shown, with the other's UUID")
+        wait_for(lambda: twin in listed(n2, "test") and "in conflict" in listed(n2, "test"), "and shown, with the other's UUID")
 
         def untouched() -> bool:
             mine, theirs = n3.hypervisor, n1.hypervisor
@@ -123,7 +123,7 @@ def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
             assert not noted(node, "vm-suspended", vm="test")
             assert not noted(node, "vm-stopped", vm="test")
         n1.hypervisor.virsh("destroy", "test")
-        wait_for(lambda: "frozen" not in listed(n2, "test"), "with the twin gone it is as before")
+        wait_for(lambda: "in conflict" not in listed(n2, "test"), "with the twin gone it is as before")
         assert n1.hypervisor.states() == {"test": "shut off"}, "the twin's definition is its user's"
         wait_for(lambda: "test cannot start here" in n1.cli("check", check=False).stdout, "`check` names the conflict")
 
