@@ -38,8 +38,13 @@ def describe_master_obstacles(node: NodeFacts) -> str:
     return "; ".join(render.describe_master_obstacle(node, code) for code in node["why"])
 
 
+def is_quorum_certainly_lost(planned: Forecast) -> bool:
+    """Return whether a loss ends the quorum. A node that cannot read the heartbeat disk only doubts that the others can."""
+    return not planned["quorate"] and all(each["why"] != "no-arbiter" for each in planned["gaps"])
+
+
 def _caveat_lines(planned: Forecast, here: str, names: dict[int, str]) -> Iterator[str]:
-    if not planned["quorate"]:
+    if is_quorum_certainly_lost(planned):
         yield f"but without {here} there would be no quorum, and nothing would start"
     yield from (f"but {vm_text.describe_gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
 

@@ -200,7 +200,11 @@ def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
             else f"{name} cannot be master: {why_text.describe_master_obstacles(node)}"
         )
     yield from why_text.disk_heartbeat_lines(node)
-    yield f"{name} {why_text.describe_vm_eligibility(node)}"
+    eligibility = why_text.describe_vm_eligibility(node)
+    failed = [each["storage"] for each in facts.cluster["health"]["storages"] if each["node"] == asked]
+    if failed and node["carrier"] and node["carrier"]["takes"]:
+        eligibility += f", but none that needs {' or '.join(failed)}"
+    yield f"{name} {eligibility}"
     yield from unprotected
     yield from _storage_failure_lines(facts, asked)
     yield from _lost_uplink_lines(facts, asked)

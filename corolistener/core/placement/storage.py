@@ -1,9 +1,11 @@
 """Which VMs have lost their storage, according to the members' reports (safety rule 31)."""
 
+from dataclasses import replace
+
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.rows import Placed
-from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.ids import NodeId
 
 
@@ -34,6 +36,12 @@ def nodes_reaching(s: LedgerScope, storage: str) -> list[NodeId]:
         and storage in peer.capacity.storages
         and all(each.storage != storage for each in peer.health.storages)
     ]
+
+
+def capacity_after_repair(s: LedgerScope, host: Capacity) -> Capacity:
+    """Return a member's capacity with its failed storages. Otherwise a failure would pin VMs, and so pass as their own flaw."""
+    failed = {each.storage for each in failures_on_node(s, host.node) if not each.vm}
+    return replace(host, storages=host.storages | failed)
 
 
 def other_nodes_reaching(s: LedgerScope, node: NodeId, failure: StorageFailure) -> list[NodeId]:

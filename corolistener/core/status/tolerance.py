@@ -5,7 +5,7 @@ from dataclasses import replace
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators.pending import Objection
-from corolistener.core.placement import inputs, losses
+from corolistener.core.placement import inputs, losses, storage
 from corolistener.core.placement.current_layout import cluster_layout
 from corolistener.core.placement.layout import Layout
 from corolistener.core.placement.obstacles import format_loss_of
@@ -23,6 +23,7 @@ def snapshot_for_loss_search(s: StatusScope) -> tuple[Layout, failover.Bearable]
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
     layout, bearable = cluster_layout(s), failover.find_bearable_losses(s, len(s.group.present), failover.gaps_after_loss)
+    layout = replace(layout, hosts=tuple(storage.capacity_after_repair(s, host) for host in layout.hosts))
     takers, silent = {each.node for each in layout.takers}, failover.members_yet_to_check_needs(s)
     for node in s.group.present if bearable.losses else ():
         vms = [row.vm for row in s.replica.ledger.placements_on(node) if row.on]

@@ -193,7 +193,7 @@ def collect_member_reports(s: StatusScope, names: set[VmName]) -> MemberReports:
         if peer.capacity is not None:
             members.carriers += 1
             members.lacks[node] = peer.capacity.lacks
-            members.storages.update(peer.capacity.storages)
+            members.storages.update(storage.capacity_after_repair(s, peer.capacity).storages)
             _add_failed_trials(members, peer.capacity)
     return members
 
@@ -302,7 +302,7 @@ def _lost_vms_without_room(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
 
 
 def unshared_storages(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
-    """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
+    """Return the VM's storages that at most one member has, working or failed. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages and not storage.failures_affecting_vm(s, row.vm, row.node)
     storages = non_mirror_storages(row.vm)  # a mirror has two hosts, even while one is away
     return sorted(each for each in storages if members.storages[each] < 2) if alone else []

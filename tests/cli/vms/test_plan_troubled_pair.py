@@ -38,17 +38,26 @@ def test_a_share_hangs_for_both(typed: Type, scene: Scene) -> None:
     planned = typed("plan", "--lose", "n2").out
     assert "the storage is not reached: shared" in planned
     assert planned.endswith("if n2 were lost, 0 of 1 VM would go to other nodes\n"), "after the repair, web would go"
+    assert "n2 gets VMs, but none that needs shared" in typed("why", "node", "n2").out
+    assert "there would be no quorum" not in typed("why", "vm", "web").out, "this node knows only of its own path"
+
+
+def test_a_failed_storage_pins_no_vm(typed: Type, scene: Scene) -> None:
+    scene.play("fault storage-unmounted n2", "advance 25s")
+    planned = typed("plan", "--any", "1")
+    assert planned.status == 1
+    assert "pinned" not in planned.out
 
 
 def test_a_share_hangs_for_one(typed: Type, scene: Scene) -> None:
     let_share_hang(scene, "n2")
     assert typed("status").out.startswith("In trouble: shared on n2 has FAILED\n")
     assert "web may be switched off and booted instead of migrated" in typed("drain", "n2", "--dry-run").out
-    assert "no other node takes VMs now" in typed("drain", "n1", "--dry-run").out
 
 
 def test_the_survivor_is_the_last_host(typed: Type, scene: Scene) -> None:
     scene.play("kill n2", "advance 60s")
     planned = typed("plan", "--lose", "n1").out
     assert "nodes without a tie-breaker needs a quorum device" in planned
+    assert "no other node takes VMs now" in planned
     assert planned.endswith("if n1 were lost, 0 of 2 VMs would go to other nodes\n"), "with n2 back, they would go"
