@@ -17,7 +17,8 @@ LAST = "the last accepted command wins"
 HARM = "nothing else is stopped"
 ONCE = "no VM runs twice"
 MIRRORS = "a mirror loses nothing, and becomes whole"
-RULES = (TRUE, REFUSAL, LAST, HARM, ONCE, MIRRORS)
+ADVICE = "a remedy works as typed"
+RULES = (TRUE, REFUSAL, LAST, HARM, ONCE, MIRRORS, ADVICE)
 
 STUCK_MS = 60_000
 """A move must stand still for this long before it ends a hold."""
@@ -34,6 +35,7 @@ def findings(record: Record) -> list[Finding]:
     found = [Finding(ONCE, f"{name} has run twice") for name in sorted(record.twice)]
     found += [Finding(TRUE, text) for step in record.steps if step.succeeded for text in _untrue(record, step)]
     found += [Finding(HARM, text) for text in _harms(record)]
+    found += [Finding(ADVICE, text) for text in record.wrong_advice]
     if record.lost_writes:
         found.append(Finding(MIRRORS, record.lost_writes))
     return list(dict.fromkeys(found + owed(record)))

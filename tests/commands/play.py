@@ -7,7 +7,7 @@ from functools import partial
 
 from sequences.play import forked
 
-from . import judge
+from . import advice, judge
 from .cases import CHORES, CLUSTERS, ENDERS, NOTHING, Case
 from .record import RUNS, Record
 from .site import Impossible, Site
@@ -81,8 +81,10 @@ def _branch(site: Site, cases: list[Case], taken: int) -> Records:
     try:
         if taken < len(cases[0].path):
             site.take(cases[0].path[taken])
+            advice.judge_refusal(site)
             return _go_on(site, cases, taken + 1)
         finish(site)
+        advice.judge_status(site)
     except Impossible:
         return {}
     except Exception:  # noqa: BLE001 - a forked process would end without a word

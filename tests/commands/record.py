@@ -90,6 +90,7 @@ class Record:
     resets: list[tuple[int, int]] = field(default_factory=list)
     twice: set[str] = field(default_factory=set)
     errors: set[str] = field(default_factory=set)
+    wrong_advice: list[str] = field(default_factory=list)
     lost_writes: str | None = None
     unfinished: str | None = None
     """What the checker of mirrors has found, and what a mirror still lacks."""

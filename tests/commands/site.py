@@ -49,6 +49,10 @@ class Recorder:
         self.heard = 0
         self.copies = Copies(room, Sides(room)) if room.mirrored else None
 
+    @property
+    def twice(self) -> set[str]:
+        return self.record.twice
+
     def look(self) -> None:
         world = self.room.world
         self.record.twice |= world.vm_world.executions.twice
@@ -147,7 +151,7 @@ class Site:
 
     # -- commands
 
-    def _desk(self) -> int:
+    def desk(self) -> int:
         """Return the host at which the operator types."""
         for host in (self.cluster.other, *self.room.hosts):
             if host in self.record.last.attended:
@@ -155,7 +159,7 @@ class Site:
         raise Impossible
 
     def _ask(self, step: Step) -> None:
-        at = self._desk()
+        at = self.desk()
         if step.name in ("confirm", "recover-without") and not self.room.has_network(self.home):
             raise Impossible  # the operator would lie, and no node could know
         self.room.referee.asked[self.world.requests + 1] = step
@@ -179,7 +183,7 @@ class Site:
                 return
             undoing.replies.clear()
             self.room.referee.asked[self.world.requests + 1] = undoing
-            self.say(CALLS[command].format(at=self._desk()))
+            self.say(CALLS[command].format(at=self.desk()))
             self.room.advance(2 * GAP_MS)
 
     def _virsh(self, step: Step) -> None:

@@ -4,7 +4,7 @@ import zlib
 
 import pytest
 from gate import few
-from sequences import events, play, releases
+from sequences import events, play, releases, remedies
 
 from corolistener import __version__
 from corolistener.sim.allowances import Allowance
@@ -107,7 +107,7 @@ def test_daemons_alone_cost_nothing(text):
 @pytest.mark.parametrize("cluster", few(events.CLUSTERS))
 def test_a_slice(cluster):
     chosen = [each for each in soaked(cluster) if events.checksum(each) % SLICE == 0]
-    endings = play.endings(chosen, DIVIDED_BY)
+    endings = play.endings(chosen, DIVIDED_BY, remedies.end_with_remedies)
     assert len(endings) == len(chosen) > 0
     assert not wrong(endings)
 
@@ -116,7 +116,7 @@ def test_a_slice(cluster):
 @pytest.mark.parametrize("first", FIRST, ids=str)
 def test_all_of_up_to_three_events(first):
     chosen = [each for each in soaked(first.cluster) if each.events[:1] == first.events]
-    assert not wrong(play.endings(list(filter(has_its_turn, chosen)), DIVIDED_BY))
+    assert not wrong(play.endings(list(filter(has_its_turn, chosen)), DIVIDED_BY, remedies.end_with_remedies))
 
 
 @pytest.mark.long

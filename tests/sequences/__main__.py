@@ -22,8 +22,17 @@ Plays sequences of ordinary events in the simulator, and lists those that end ba
 """
 
 
+def with_remedies() -> play.Finish:
+    """An earlier release plays only with --write, and cannot import the operator."""
+    from . import remedies
+
+    return remedies.end_with_remedies
+
+
 def show(sequence: events.Sequence, divided_by: int) -> int:
     room, ending = play.told(sequence, divided_by)
+    if ending.down:
+        ending = with_remedies()(room)
     began = room.events[0].at
     for at, host, what in room.world.told:
         if at >= began and (text := shown(what)):
@@ -32,13 +41,13 @@ def show(sequence: events.Sequence, divided_by: int) -> int:
     return int(bool(ending.wrong))
 
 
-def play_all(sequences: list[events.Sequence], divided_by: int, jobs: int) -> dict:
+def play_all(sequences: list[events.Sequence], divided_by: int, jobs: int, finish: play.Finish) -> dict:
     batches = defaultdict(list)
     for each in sequences:
         batches[each.cluster, each.events[0]].append(each)
     found = {}
     with multiprocessing.Pool(jobs, maxtasksperchild=1) as pool:
-        for played in pool.imap_unordered(partial(play.endings, divided_by=divided_by), batches.values()):
+        for played in pool.imap_unordered(partial(play.endings, divided_by=divided_by, finish=finish), batches.values()):
             found |= played
             for sequence, ending in played.items():
                 if ending.wrong:
@@ -59,7 +68,7 @@ def main() -> int:
     parser.add_argument("--list", type=Path, metavar="FILE", help="play those at the beginning of this file's lines instead")
     parser.add_argument("--divide", type=int, choices=range(1, 7), default=6, help="divide the long timers (default: by 6)")
     parser.add_argument("--jobs", type=int, choices=range(1, 257), default=os.cpu_count(), metavar="N")
-    parser.add_argument("--write", type=Path, metavar="FILE", help="store all endings, as JSON")
+    parser.add_argument("--write", type=Path, metavar="FILE", help="store all endings as JSON, and type no remedy")
     parser.add_argument("--against", choices=releases.COMPARED, action="append", default=[], help="list what ends worse today")
     args = parser.parse_args()
     try:
@@ -68,7 +77,7 @@ def main() -> int:
         parser.exit(2, f"sequences: {error}\n")
     if args.sequence:
         return show(sequences[0], args.divide)
-    found = play_all(sequences, args.divide, args.jobs)
+    found = play_all(sequences, args.divide, args.jobs, play.end if args.write else with_remedies())
     if args.write:
         args.write.write_text(json.dumps({str(sequence): ending for sequence, ending in found.items()}))
     for release in args.against:

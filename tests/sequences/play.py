@@ -20,16 +20,17 @@ QUIET_MS = 8000
 PATIENCE_MS = 700_000
 """How long a VM may stay down before the ending counts as wrong: longer than every timer that is not divided."""
 Endings = dict[tuple[Event, ...], Ending]
+Finish = Callable[[Room], Ending]
 Result = TypeVar("Result")
 
 
-def endings(sequences: Collection[Sequence], divided_by: int) -> dict[Sequence, Ending]:
-    """Play these sequences, with the README's long timers divided by this number."""
+def endings(sequences: Collection[Sequence], divided_by: int, finish: Finish | None = None) -> dict[Sequence, Ending]:
+    """Play these sequences, with the README's long timers divided by this number. `finish` takes the place of `end`."""
     found = {}
     for cluster in sorted({each.cluster for each in sequences}):
         room = Room(cluster, Timers.divided(divided_by), Judge)
         settle(room)
-        played = _go_on(room, [each.events for each in sequences if each.cluster == cluster], 0)
+        played = _go_on(room, [each.events for each in sequences if each.cluster == cluster], 0, finish or end)
         found |= {Sequence(cluster, events): ending for events, ending in played.items()}
     return found
 
@@ -45,7 +46,7 @@ def told(sequence: Sequence, divided_by: int) -> tuple[Room, Ending]:
     return room, end(room)
 
 
-def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int) -> Endings:
+def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int, finish: Finish) -> Endings:
     """Return the endings of the sequences `wanted`. They begin with the same events, of which the last has just begun."""
     by_next = defaultdict(list)
     for events in wanted:
@@ -53,20 +54,20 @@ def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int) -> Endings:
     ended = by_next.pop(None, [])
     found = {}
     for event in [each for each in by_next if each.hasty]:
-        found |= forked(partial(_branch, room, event, by_next.pop(event), played))
+        found |= forked(partial(_branch, room, event, by_next.pop(event), played, finish))
     if played and (by_next or ended):
         settle(room)
     for event, longer in by_next.items():
-        found |= forked(partial(_branch, room, event, longer, played))
+        found |= forked(partial(_branch, room, event, longer, played, finish))
     if ended:
-        found[ended[0]] = end(room)
+        found[ended[0]] = finish(room)
     return found
 
 
-def _branch(room: Room, event: Event, wanted: list[tuple[Event, ...]], played: int) -> Endings:
+def _branch(room: Room, event: Event, wanted: list[tuple[Event, ...]], played: int, finish: Finish) -> Endings:
     try:
         _begin(room, event)
-        return _go_on(room, wanted, played + 1)
+        return _go_on(room, wanted, played + 1, finish)
     except AssertionError:
         return dict.fromkeys(wanted, Ending((traceback.format_exc(),), (), (), ()))
 
