@@ -21,6 +21,7 @@ WAY = re.compile(rf"`|(^|\s)--[a-z]|did you mean|(^|[;:,] )(or |then |first )?({
 NOTHING_TO_DO = (
     "there is no loss to accept",
     "there is no panic",
+    "there is nothing to cancel",
     "the ledger is open",
     "is not in maintenance",
     "no move would improve the placement",

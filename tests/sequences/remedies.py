@@ -26,9 +26,10 @@ STARTS = re.compile(r"vm (start|restart|migrate|relocate) ")
 """As the advice of a refusal, these take the place of the refused command."""
 IF_OFF = re.compile(r"\bif [^`]*\boff\b|power is off")
 NEVER_TRUE = re.compile(
-    r"if it runs there|once enough daemons work|once n\d is back|only on its new host|target has not run it"
+    r"if it runs there|only on its new host|once enough daemons work|once n\d is back|target has not run it|undefine the VM"
 )
-"""No simulated VM runs outside the cluster, the operator repairs no host and no daemon, and the latch forbids that resume."""
+"""No simulated VM runs outside the cluster, and the latch forbids that resume. The operator brings no host or daemon back, and
+deletes no VM."""
 LATER = re.compile(r"(ask|try) again|repeat the command when")
 REPAIRS = re.compile(r"\b(bring|repair|mend|start (corolistener|n\d|the (other|absent) nodes))\b")
 
@@ -140,27 +141,42 @@ class Operator:
 
     def _require_running(self, command: str) -> None:
         names = [word for word in command.split() if word in self.room.world.vm_world.users.vms]
+        if command.startswith("vm migrate") and not any(map(self.executions.now.get, names)):
+            return  # the verb has checked its result, and a paused guest stays paused
         if not self._wait_until(lambda: all(map(self.executions.now.get, names))):
             raise WrongAdvice(f"the VM does not run after `{command}`")
 
     # -- both
 
-    def _obey(self, advice: Advice) -> None:
-        """Meet the condition, and type the command. It may ask for --yes, or for a moment's patience."""
+    def _obey(self, advice: Advice, earlier: tuple[Advice, ...] = ()) -> None:
+        """Meet the condition, and type the command.
+
+        It may ask for --yes, for a moment's patience, or for another node. It may also name another command in its place.
+        """
         self._meet_condition(advice)
-        command = re.sub(r"\bNODE\b", f"n{self.desk}", advice.command)
+        targets = sorted(self.room.vm_hosts, key=lambda host: host != self.desk)
+        command = advice.command
         ends_at = self.room.now + PATIENCE_MS
-        while (printed := self.type(command)).status:
-            if "add --yes" in printed.text and "--yes" not in command:
+        while (printed := self.type(command.replace("NODE", f"n{targets[0]}"))).status:
+            refusal = printed.text.splitlines()[-1]
+            instead = [each for each in advice_in(refusal) if STARTS.match(each.command) and each not in (advice, *earlier)]
+            if "add --yes" in refusal and "--yes" not in command:
                 command += " --yes"
-            elif LATER.search(printed.text) and self.room.now < ends_at:
+            elif "choose another node" in refusal and "NODE" in command and len(targets) > 1:
+                del targets[0]
+            elif LATER.search(refusal) and self.room.now < ends_at:
                 self.room.advance(TRY_MS)
+            elif instead and STARTS.match(command):
+                self._obey(instead[0], (*earlier, advice))
+                break
             else:
                 raise WrongAdvice(f"`{advice.command}` fails: {printed.text}")
         self._require_single_runs()
 
     def _meet_condition(self, advice: Advice) -> None:
         room = self.room
+        if desk := re.search(r"changes that on n(\d)", advice.clause):
+            self.desk = int(desk[1])
         if IF_OFF.search(advice.clause) or "--confirm" in advice.command:
             for host in map(int, re.findall(r"\bn(\d)\b", advice.command)):
                 if host in room.intent.on:

@@ -12,6 +12,7 @@ from corolistener.core.model.later import Extra
 from corolistener.core.model.migration import moves
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
 from corolistener.ids import NodeId
@@ -183,7 +184,8 @@ def _has_first_data(s: MirrorsScope, row: Mirror) -> bool:
 def why_not_removable(s: MirrorsScope, row: Mirror) -> str:
     """Return why the mirror may be in use, or ''."""
     if users := s.mirrors.users.get(row.name):
-        return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget NAME`"
+        name = users[0].vm.name
+        return f"the VM {name} names it; detach the disk, or undefine the VM and run `{commands.vm_command('forget', name)}`"
     for node in _remaining_hosts(s, row):
         if node not in s.group.peers:
             return f"{presence.node_name(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"

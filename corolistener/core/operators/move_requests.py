@@ -105,7 +105,7 @@ def decide_balance(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
     agenda = agenda_of(s.replica.ledger)
     if not request.most:
         if not agenda.by:
-            raise Refusal("refused", "there is nothing to cancel: no `corolistener balance` is in progress")
+            raise Refusal("refused", "there is nothing to cancel: no balance is in progress")
         return Rows(extras=(agenda._replace(moves=agenda.moves[: agenda.begun]).to_row(),))
     if agenda.by:
         raise Refusal("busy", f"a balance by {agenda.by} is in progress; `corolistener balance --cancel` ends it")

@@ -38,6 +38,9 @@ def find_refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal 
         return Refusal("frozen", ways.describe_frozen_vm(s, row))
     if row.to and not (isinstance(request, MoveRequest) and request.job and moves.may_user_job_take_over(row, request.to)):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
+        if absent := [node for node in row.holders if not presence.is_present(s, node)]:
+            why = f"the move waits for {presence.format_node_names(s, absent)}, where no daemon answers"
+            return Refusal("moves", f"{name} is on its way {way}, but {why}: see `corolistener status`")
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
     return _refusal_by_outside_mark(s, request, row) or _refusal_by_node_state(s, request, row)
 
