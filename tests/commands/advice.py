@@ -9,16 +9,16 @@ from sequences.remedies import Operator
 
 from corolistener.core.model.migration import outside
 
-from . import judge
+from . import judge, wishes
 from .cases import TYPED, VM
 from .record import RUNS
 from .site import Site
 
 
 def judge_refusal(site: Site) -> None:
-    """Record what is wrong with the advice of the last step, if that step was refused."""
+    """Record what is wrong with the advice of the last step, if that step was refused. No node knows of a user's shutdown."""
     step = site.record.steps[-1]
-    if step.refused and step.name in TYPED:
+    if step.refused and step.name in TYPED and not wishes.user_shuts_down(site.record, step):
         command = TYPED[step.name].format(home=site.home, other=site.cluster.other)
         _record_aside(site, partial(Operator(site.room, site.desk()).judge_refusal, command))
 

@@ -5,7 +5,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
+from corolistener.cli.common.waiting import EX_NOT_YET
 from corolistener.sim.machine.guests import OUTSIDE
+from corolistener.text import hold_text
 
 from .console import Printed, type_command
 from .events import Event
@@ -27,9 +29,10 @@ STARTS = re.compile(r"vm (start|restart|migrate|relocate) ")
 IF_OFF = re.compile(r"\bif [^`]*\boff\b|power is off")
 NEVER_TRUE = re.compile(
     r"if it runs there|only on its new host|once enough daemons work|once n\d is back|target has not run it|undefine the VM"
+    r"|after a proof,"
 )
 """No simulated VM runs outside the cluster, and the latch forbids that resume. The operator brings no host or daemon back, and
-deletes no VM."""
+deletes no VM. A command that needs a proof is judged in the cases that have one."""
 LATER = re.compile(r"(ask|try) again|repeat the command when")
 REPAIRS = re.compile(r"\b(bring|repair|mend|start (corolistener|n\d|the (other|absent) nodes))\b")
 
@@ -53,6 +56,10 @@ def advice_in(text: str) -> list[Advice]:
 
 class WrongAdvice(Exception):
     """What has become of an advice."""
+
+
+class AwaitsRepair(Exception):
+    """A command is accepted, but waits for a held node's daemon, and has said so."""
 
 
 class Operator:
@@ -84,6 +91,8 @@ class Operator:
             self._obey_status(waiting)
         except WrongAdvice as wrong:
             return [str(wrong)]
+        except AwaitsRepair:
+            pass
         return []
 
     def _obey_status(self, waiting: Callable[[], list[str]]) -> None:
@@ -137,6 +146,8 @@ class Operator:
                 raise WrongAdvice(f"again after `{advice.command}`" if advice else "again after a long wait")
         except WrongAdvice as wrong:
             return [str(wrong)]
+        except AwaitsRepair:
+            pass
         return []
 
     def _require_running(self, command: str) -> None:
@@ -160,6 +171,8 @@ class Operator:
         while (printed := self.type(command.replace("NODE", f"n{targets[0]}"))).status:
             refusal = printed.text.splitlines()[-1]
             instead = [each for each in advice_in(refusal) if STARTS.match(each.command) and each not in (advice, *earlier)]
+            if printed.status == EX_NOT_YET and hold_text.REPAIR in printed.text:
+                raise AwaitsRepair
             if "add --yes" in refusal and "--yes" not in command:
                 command += " --yes"
             elif "choose another node" in refusal and "NODE" in command and len(targets) > 1:

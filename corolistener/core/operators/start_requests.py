@@ -136,11 +136,19 @@ def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if wishes.goal_of(s, row) is Goal.STOP:
         raise Refusal("runs", f"{name} is still shutting down on {presence.node_name(s, row.node)}: ask again when it is off")
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
-        migrate = commands.vm_command(f"migrate --to {presence.command_argument(s, node)}", name)
-        raise Refusal("runs", f"{name} is on {presence.node_name(s, row.node)}: `{migrate}` or `relocate` moves it")
+        raise _refusal_of_running_vm(s, row, node)
     if why := inputs.why_vm_does_not_fit(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
     return replace(anew, node=node)
+
+
+def _refusal_of_running_vm(s: OperatorsScope, row: Placed, node: NodeId) -> Refusal:
+    """Return why a VM that has an instance is not started on another node. A move is advised only if the VM fits there."""
+    where = f"{row.vm.name} is on {presence.node_name(s, row.node)}"
+    if why := inputs.why_vm_does_not_fit(s, needs.for_live_migration(row.vm), node):
+        return Refusal("runs", f"{where}, and does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+    migrate = commands.vm_command(f"migrate --to {presence.command_argument(s, node)}", row.vm.name)
+    return Refusal("runs", f"{where}: `{migrate}` or `relocate` moves it")
 
 
 def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
@@ -157,8 +165,10 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
     name, lost = anew.vm.name, presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
-            mend = commands.vm_command("start --on NODE", name)
-            raise Refusal("frozen", f"{name} is in conflict: it {anew.frozen}; `{mend}` after a proof")
+            mend = f"`{commands.vm_command('start --on NODE', name)}` starts it"
+            if s.replica.ledger.proof_about(anew.node) is None:
+                mend = f"{_advice_without_proof(s, anew.node)}; after a proof, {mend}"
+            raise Refusal("frozen", f"{name} is in conflict: it {anew.frozen}; {mend}")
         return anew  # the master relocates the VM after a proof that the lost node runs nothing
     if s.replica.ledger.proof_about(anew.node) is None:
         why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing"
