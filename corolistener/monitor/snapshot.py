@@ -197,7 +197,8 @@ class Watcher:
         self._revision = news["revision"]
         debts = [(each["node"], each["proof"], each.get("agent_said"), each.get("witness")) for each in status["owed"]]
         health = status["health"]
-        failed = health["storages"], health["devices"], health["state_disks"], health["findings"], status["drills"]
+        faults = [health["storages"], health["devices"], health["state_disks"], health["uplinks"], health["findings"]]
+        failed = faults, status["drills"]
         nodes = [each | {"disk_beat_ms": 0} for each in status["nodes"]]
         standing = (status["quorate"], status["panic"], status.get("arbiter"), failed, nodes, time.monotonic() // RENEW_S)
         everything = self._record_basis("_refresh_vms", (debts, standing))

@@ -38,6 +38,17 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
             web.shows(path, "it is unknown which unmanaged VMs run on n3")
 
 
+def test_the_overview_follows_a_lost_uplink(tmp_path: Path) -> None:
+    """The loss changes no VM, so the revision of the VMs does not announce it."""
+    cluster = Recorded(
+        tmp_path, "nodes 2 device=1 no-cloud", "vms", "boot", "settle", "vm create web on n1 needs=bridge:vmbr0", "settle"
+    )
+    with site(tmp_path) as web, cluster.daemon():
+        web.shows("/", "all VMs would fit")
+        cluster.play("fault uplink-lost n2", "advance 5s")
+        web.shows("/", "does not reach the network", "not all VMs would survive")
+
+
 def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN)
     with site(tmp_path) as web:
