@@ -12,8 +12,8 @@ DAY_MS = 86_400_000
 class Rounds:
     """`findings` is None until the first result is certain. A round's new finding counts when the next round has it too."""
 
-    def __init__(self, now: int) -> None:
-        self.findings: Findings | None = None
+    def __init__(self, now: int, stored: Findings | None = None) -> None:
+        self.findings = stored
         self._suspected: set[tuple[str, str]] = set()
         self._ended_at = now
         self._pause_ms = FIRST_MS

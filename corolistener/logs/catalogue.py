@@ -79,7 +79,7 @@ HISTORY: dict[str, Entry] = {
     ),
     "last-words-not-written": Entry(
         WARNING,
-        "The reason for a possible reset of this node, or its open incidents, cannot be saved.",
+        "The reason for a possible reset of this node, its open incidents or its findings cannot be saved.",
         "Free up space on the disk of the state directory.",
         fields=("why",),
     ),

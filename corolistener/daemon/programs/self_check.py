@@ -15,6 +15,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.diagnosis.rounds import Rounds
+from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.errors import RequestRefused
 from corolistener.host.programs import Programs, describe_exit, own_command_line
 from corolistener.host.ticks import sleep_until_tick
@@ -24,6 +25,17 @@ from corolistener.wire.control.self_check import CheckReport
 TICK_S = 5.0
 LIMIT_S = 900
 """Longer than `check` waits on the busiest machine."""
+MEMORY = "findings"
+"""The file in the state directory. Without it, a restart would hide every finding until two rounds have seen it again."""
+CLOSE_S = 1.0
+
+
+def read_stored_findings(directory: str) -> Findings | None:
+    """Return the findings of the daemon before this one, or None if it had none or their file is damaged. Blocks."""
+    try:
+        return msgspec.convert(read_words_file(directory, MEMORY)[0].get(MEMORY), Findings)
+    except msgspec.ValidationError:
+        return None
 
 
 class SelfCheck:
@@ -33,7 +45,9 @@ class SelfCheck:
         self._node = node
         self._path = os.path.abspath(node.settings.path or PATH)
         self._programs = Programs()
-        self._rounds = Rounds(now())
+        state = node.settings.paths.state
+        self._file = WordsFile(state, lambda why: node.log.say("last-words-not-written", why=why), MEMORY)
+        self._rounds = Rounds(now(), read_stored_findings(state))
         self._told: Findings | None = None
         sessions.register_verbs(self)
 
@@ -51,6 +65,7 @@ class SelfCheck:
     async def run(self) -> None:
         """Run the check whenever it is due, and report its findings, until cancelled."""
         try:
+            self._report_changed_findings()
             while True:
                 await sleep_until_tick(TICK_S)
                 every_ms = self._node.settings.cluster.self_check_s * 1000
@@ -61,6 +76,7 @@ class SelfCheck:
                 self._report_changed_findings()
         finally:
             self._programs.close()
+            self._file.close(CLOSE_S)
 
     def _is_calm(self) -> bool:
         """Return False during an outage. The diagnosis shows it anyway, and findings about it would outlast it."""
@@ -105,6 +121,8 @@ class SelfCheck:
                 self._node.log.say("check-found", problem=each.code, why=each.text)
         for code, subject in sorted(before - current):
             self._node.log.say("check-mended", problem=code, subject=subject)
+        if found or self._told:
+            self._file.write_in_background({MEMORY: msgspec.to_builtins(found)} if found else {})
         self._told = found
         self._node.process_events([SelfChecked(found)])
         return current != before

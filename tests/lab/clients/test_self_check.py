@@ -34,6 +34,21 @@ def test_a_failing_check_never_stands_beside_all_is_well():
         wait_for(lambda: "All is well" in page(), "all is well again")
 
 
+def test_a_finding_outlasts_a_restart_of_the_daemon():
+    """The cause is gone before the restart, so only the stored finding can show."""
+    with vms(nodes=2, conf=encrypted_conf) as made:
+        n1, n2 = made.cluster.nodes
+        n2.path(KEY).chmod(0o644)
+        wait_for(lambda: n2.cli("check", check=False) and "n2 fails its check" in n1.cli("status").stdout, "the finding")
+        n2.path(KEY).chmod(0o600)
+        n2.cli("prepare-restart")
+        n2.stop_daemon()
+        n2.start_daemon()
+        assert "n2 fails its check" in wait_for(lambda: n2.cli("status", check=False).stdout, "the new daemon answers")
+        wait_for(lambda: n2.cli("check", check=False) and "fails its check" not in n2.cli("status").stdout, "its end")
+        wait_for(lambda: not n2.path("/var/lib/corolistener/findings").exists(), "the file is removed")
+
+
 def test_the_self_check_probes_no_port_of_libvirt():
     """libvirt would log two errors about each probe."""
     with vms(nodes=2) as made:
