@@ -5,8 +5,7 @@ import pytest
 from lab import manual
 from lab.clients.test_notifications import await_one, listen
 from lab.disk import Manner
-from lab.fencing.test_arbiter import ready
-from lab.pages.pair import pair
+from lab.pages.pair import pair, whole
 from lab.typist import Typist
 
 pytestmark = pytest.mark.long
@@ -31,7 +30,7 @@ def test_mail_a_failover_and_a_dead_switch(machine_can):
         typist.repeat(first("top"))
         typist.repeat(first("Incidents"))
         n2.power_on(start=True)
-        ready(n1, n2)
+        whole(made)
 
         made.cluster.disk.set(Manner.HANGS, n1, n2)
         n1.cut()
@@ -40,6 +39,6 @@ def test_mail_a_failover_and_a_dead_switch(machine_can):
         assert body.splitlines()[2].strip().startswith("bring the network back")
         n1.heal()
         made.cluster.disk.set(Manner.WORKS, n1, n2)
-        ready(n1, n2)
+        whole(made)
         made.runs_on("web", n1)
         typist.type(set_relay)
