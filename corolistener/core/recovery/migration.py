@@ -425,7 +425,8 @@ def _begin_planned_moves(
             continue
         s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
         # Neither does a VM that no node has refused: a node that takes VMs may be booting. A mirror may be catching up.
-        if each.refusals and all(why.obstacle is not Obstacle.MIRROR for why in each.refusals):
+        obstacles = {refusal.obstacle for refusal in each.refusals} - {Obstacle.FAULT}
+        if obstacles and Obstacle.MIRROR not in obstacles:
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: begin_move(s, rows[each.vm.name], choices.log_chosen_node(s.out, each, "drain"), live=True)
