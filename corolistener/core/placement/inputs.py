@@ -151,10 +151,11 @@ def _uplink_faults(s: MirrorsScope, refusals: Iterable[Refusal], cut_off: dict[N
 
 
 def _replan_despite_missing_cards(
-    s: MirrorsScope, planned: Plan, nodes: list[Capacity], there: list[Placement], running: Collection[VmName]
+    s: MirrorsScope, planned: Plan, nodes: list[Capacity], there: list[Placement], running: set[VmName]
 ) -> Plan:
     """Return the plan after the VMs that it leaves down have been planned again, also on bridges that lack their card."""
-    if not any(networks.bridges_without_card(s).values()) or any(each.vm.name in running for each in planned.owed):
+    down = [each.vm for each in planned.owed if running.isdisjoint(each.unit)]
+    if not down or not any(networks.bridges_without_card(s).values()):
         return planned
     cut_off = networks.cut_off_needs(s)
     willing = []
@@ -163,8 +164,9 @@ def _replan_despite_missing_cards(
         assert peer.capacity is not None
         inferred = cut_off[each.node].keys() - peer.cut_off.keys() - peer.capacity.lacks
         willing.append(replace(_ignoring_failed_trials(each, ()), lacks=each.lacks - inferred))
-    last = planner.plan_placements(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
-    return Plan((*planned.placements, *last.placements), last.owed)
+    last = planner.plan_placements(willing, [*there, *planned.placements], down)
+    staying = (each for each in planned.owed if not running.isdisjoint(each.unit))
+    return Plan((*planned.placements, *last.placements), (*staying, *last.owed))
 
 
 def _replan_despite_failed_trials(

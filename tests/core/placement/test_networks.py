@@ -67,3 +67,14 @@ def test_the_devices_are_the_public_link_even_if_libvirt_answers_late() -> None:
 def test_the_remedy_takes_no_name_for_an_option() -> None:
     found = {"need": LAN, "local": "nat", "nodes": [1], "count": 2, "vms": ["-a", "b c"], "together": False}
     assert "`corolistener vm set --together GROUP -- -a 'b c'`" in vm_text.local_network_warning(found, {})
+
+
+def test_a_running_vm_keeps_no_other_off_a_bridge_without_its_card() -> None:
+    teller = Teller()
+    teller.play(["nodes 3", "vms agents storage-timeout=10s", "boot", "settle"])
+    teller.play(["vm create a on n1 needs=bridge:lan", "vm create b on n1 needs=bridge:lan", "settle"])
+    teller.play(["order n1 maintenance n3", "order n1 stop b", "advance 5s"])
+    teller.play(["fault card-missing n2 lan", "fault storage-hangs n1", "advance 30s", "order n1 start b", "advance 30s"])
+    a, b = teller.play(["show vms"])
+    assert "runs on n1" in a
+    assert "runs on n2" in b
