@@ -155,15 +155,10 @@ def _replan_despite_missing_cards(
 ) -> Plan:
     """Return the plan after the VMs that it leaves down have been planned again, also on bridges that lack their card."""
     down = [each.vm for each in planned.owed if running.isdisjoint(each.unit)]
-    if not down or not any(networks.bridges_without_card(s).values()):
+    inferred = networks.needs_lacking_only_a_card(s)
+    if not down or not any(inferred.values()):
         return planned
-    cut_off = networks.cut_off_needs(s)
-    willing = []
-    for each in nodes:
-        peer = s.group.peers[each.node]
-        assert peer.capacity is not None
-        inferred = cut_off[each.node].keys() - peer.cut_off.keys() - peer.capacity.lacks
-        willing.append(replace(_ignoring_failed_trials(each, ()), lacks=each.lacks - inferred))
+    willing = [replace(_ignoring_failed_trials(each, ()), lacks=each.lacks - inferred[each.node]) for each in nodes]
     last = planner.plan_placements(willing, [*there, *planned.placements], down)
     staying = (each for each in planned.owed if not running.isdisjoint(each.unit))
     return Plan((*planned.placements, *last.placements), (*staying, *last.owed))

@@ -36,6 +36,16 @@ def cut_off_needs(s: LedgerScope) -> dict[NodeId, dict[str, str]]:
     return found
 
 
+def needs_lacking_only_a_card(s: LedgerScope) -> dict[NodeId, set[str]]:
+    """Return, for each member with a capacity, the needs that are unmet only because a bridge lacks its card."""
+    found = {}
+    for node, cut_off in cut_off_needs(s).items():
+        peer = s.group.peers[node]
+        if peer.capacity is not None:
+            found[node] = cut_off.keys() - peer.cut_off.keys() - peer.capacity.lacks
+    return found
+
+
 def why_device_is_cut_off(s: LedgerScope, node: NodeId, device: str) -> str:
     """Return why a device that `cut_off_needs` names does not reach the network."""
     if why := dict(s.group.peers[node].health.uplinks).get(device):

@@ -16,7 +16,7 @@ from corolistener.core.model import arming
 from corolistener.core.model.rows import EMPTY, Maintenance, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import choices, inputs
+from corolistener.core.placement import choices, inputs, networks
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
@@ -170,6 +170,7 @@ class RelocationInputs(NamedTuple):
     lost: set[NodeId]
     leaving: set[NodeId]
     takers: list[Capacity]
+    last_resorts: dict[NodeId, set[str]]
 
 
 def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
@@ -185,6 +186,7 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
         lost=lost,
         leaving={node for node in s.replica.ledger.nodes_with_vms() if inputs.is_node_being_vacated(s, node)},
         takers=inputs.nodes_taking_vms(s, quick=True),
+        last_resorts=networks.needs_lacking_only_a_card(s),
     )
     if not s.planning.roomless.update_if_changed(key):
         return {}

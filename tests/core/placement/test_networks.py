@@ -78,3 +78,13 @@ def test_a_running_vm_keeps_no_other_off_a_bridge_without_its_card() -> None:
     a, b = teller.play(["show vms"])
     assert "runs on n1" in a
     assert "runs on n2" in b
+
+
+def test_a_lost_vm_starts_when_a_bridge_lacks_only_its_card() -> None:
+    """The node lacks the same need before and after, so only the last resort changes."""
+    teller = Teller()
+    teller.play(["nodes 3", "vms agents memory=1G,8G,8G", "boot", "settle", "vm create a on n3 memory=4G needs=bridge:lan"])
+    teller.play(["settle", "fault uplink-lost n2 lan", "kill n3", "advance 30s"])
+    assert "no instance" in teller.play(["show vms"])[0]
+    teller.play(["fault card-missing n2 lan", "fault-ends uplink-lost n2", "advance 5s"])
+    assert "runs on n2" in teller.play(["show vms"])[0]
