@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from corolistener.coroconf.facts import Facts
     from corolistener.coroconf.tree import Document
 
+VIRSH_VERBS = {"stop": "shutdown", "restart": "reboot"}
+"""What takes the place of a subcommand of `vm` for an unmanaged VM."""
 CHANGE_SILENCE_S = 60.0
 """Timeout in seconds for the daemon's answer to a change request. A slow disk on one node can delay the answer. This timeout
 is longer than the daemon's own timeout for the request."""
@@ -355,10 +357,10 @@ def find_vm(daemon: Client, name: str) -> Vm | None:
     return found[0] if found else None
 
 
-def require_vm(config: str | None, name: str, starts: bool = False) -> Vm:
+def require_vm(config: str | None, name: str, action: str = "") -> Vm:
     """Return the daemon's record of a managed VM. Raises RequestRefused if it is not managed, ConfigError, ClientError.
 
-    `starts`: the operator wants the VM to run, which only libvirt can do for a VM that the cluster does not know.
+    `action`: the typed subcommand of `vm`. Only libvirt can do that for a VM that the cluster does not manage.
     """
     with open_reader(config) as daemon:
         found = find_vm(daemon, name)
@@ -371,9 +373,11 @@ def require_vm(config: str | None, name: str, starts: bool = False) -> Vm:
         node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""
         way = unmanaged.advice_for_unmanaged_vm(name, one["why"], node)
-        if starts and not node:
+        if action in ("start", "restart") and not node:
             way += f"; if it is off, `{commands.virsh_command('start', name)}` starts it"
+        elif action in VIRSH_VERBS:
+            way = f"use `{commands.virsh_command(VIRSH_VERBS[action], name)}` on {node or 'its host'}"
         raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {way}")
     near = did_you_mean(name, [each["name"] for each in known["vms"]])
-    adoption = f"; {unmanaged.adoption_advice(name)}" if starts or not near else ""
+    adoption = f"; {unmanaged.adoption_advice(name)}" if action in ("start", "restart") or not near else ""
     raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{adoption}{near or '; see `corolistener vm list`'}")

@@ -181,7 +181,7 @@ def _run_uri(args: argparse.Namespace) -> int:
 
 def _fetch_vm_and_names(args: argparse.Namespace) -> tuple[Vm, dict[int, str]]:
     """Return the VM named on the command line, and the names of the nodes. Raises RequestRefused."""
-    found = session.require_vm(args.config, args.name, starts=args.action in ("start", "restart"))
+    found = session.require_vm(args.config, args.name, args.action)
     return found, session.fetch_node_names(args.config)
 
 

@@ -36,6 +36,7 @@ def test_each_verdict_names_the_vm_and_keeps_its_exit_status(typed: Type, root: 
         assert "shop" not in typed("plan", "--lose", "n3").out
         shown = typed("vm", "show", "shop")
         assert (shown.status, "shop is not managed; runs on n1: the settings say so" in shown.err) == (1, True)
+        assert "use `virsh shutdown shop` on n1" in typed("vm", "stop", "shop").err
         for command in ("vm list", "vm list --node n1"):
             assert typed(*command.split()).out.splitlines()[-1].split()[:3] == ["shop", "n1", "unmanaged"]
         for command in ("plan --lose n1", "plan --any 1", "vm list --node n1"):
