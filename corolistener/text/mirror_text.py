@@ -17,7 +17,7 @@ STATES = {
     "removed": "is gone with its host",
 }
 """The text for each state of a copy (core/status/mirrors)."""
-HARMLESS = "a guest's swap and discards cause that, and it needs no repair"
+HARMLESS = "a guest's swap or discards are the usual cause, and then it needs no repair"
 FAILED_SOURCE = (
     "that is an override: a disk that has failed during a resync may LACK the writes of that moment; "
     "check the guest's data afterwards"
