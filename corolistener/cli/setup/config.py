@@ -5,6 +5,7 @@ import base64
 import contextlib
 import getpass
 import json
+import os
 import shlex
 import sys
 import time
@@ -349,7 +350,7 @@ def _run_qdevice(args: argparse.Namespace) -> int:
 def _run_keygen(args: argparse.Namespace) -> int:
     from corolistener.cli.common import tls
     from corolistener.cli.setup import rotate, steps
-    from corolistener.effects.keys.keys import generate_key
+    from corolistener.effects.keys import keys
 
     if args.rotate:
         return rotate.run(args)
@@ -360,8 +361,16 @@ def _run_keygen(args: argparse.Namespace) -> int:
         tls.set_up_certificates(found, steps.key_paths(found), steps.read_corosync_conf(args))
         return 0
     path = session.load_settings(args.config).cluster.key_file
-    generate_key(Path(path), args.force)
-    print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there")
+    supersedes_authkey = os.path.exists(keys.AUTHKEY) and not os.path.exists(path)
+    keys.generate_key(Path(path), args.force)
+    print(f"wrote {path}: copy it to every node, readable only by root, and restart corolistener there", flush=True)
+    if supersedes_authkey:
+        complain(
+            f"this node now uses {path} instead of {keys.AUTHKEY}, so pulls and `leave --remove` fail between it and others"
+        )
+        complain("to keep the new key, copy it, and run `corolistener config keygen --tls` on every host of VMs")
+        complain(f"to undo this, run `rm {shlex.quote(path)}`; if corolistener has restarted meanwhile, restart it again")
+        complain("after that, `corolistener config keygen --rotate` gives all nodes of a running cluster a new key")
     return 0
 
 

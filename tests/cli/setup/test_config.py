@@ -15,6 +15,7 @@ from cli.conftest import Type
 from corolistener.cli.common import session
 from corolistener.coroconf.facts import ARBITER, read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.effects.keys import keys
 from corolistener.effects.peer.pull import Pull, Pulled, PullResult
 from corolistener.errors import RequestRefused
 
@@ -204,6 +205,22 @@ def test_keygen_makes_a_key_once(typed: Type, root: Path) -> None:
     assert (again.status, (root / "key").read_bytes()) == (1, key)
     assert typed("config", "keygen", "--force").status == 0
     assert (root / "key").read_bytes() != key
+
+
+def test_keygen_says_that_it_supersedes_the_key_of_corosync(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    paths = (root / "key", root / "authkey")
+    monkeypatch.setattr(keys, "AUTHKEY", root / "authkey")
+    assert typed("config", "keygen").err == ""
+    (root / "key").unlink()
+    keys.generate_key(root / "authkey")
+    shared = keys.load_key(paths)
+
+    got = typed("config", "keygen")
+    assert (got.status, keys.load_key(paths) == shared) == (0, False)
+    assert "`corolistener config keygen --rotate`" in got.err
+    (undo,) = re.findall("`rm (.*?)`", got.err)
+    Path(undo).unlink()
+    assert keys.load_key(paths) == shared
 
 
 def test_pull_needs_a_key_or_a_token(typed: Type, versions: Path) -> None:
