@@ -72,7 +72,7 @@ def run(args: argparse.Namespace) -> int:
     if present is not None:
         _require_same_cluster(args, conf, present)
         if not steps.is_set_up(args, found):
-            return _join_imported_cluster(args, found)
+            return _join_imported_cluster(args, found, present)
         if steps.was_interrupted(found):
             return _finish_interrupted_join(args, present)
         return _start_without_changes(args, present)
@@ -161,11 +161,13 @@ def _files_to_replace(wanted: Pull) -> tuple[Path, ...]:
     )
 
 
-def _join_imported_cluster(args: argparse.Namespace, found: Settings) -> int:
+def _join_imported_cluster(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     """Set up corolistener on a machine that is already in the corosync cluster, after `corolistener import` on another node."""
     import_.refuse_other_vm_managers()
     steps.require_corosync_version()
     restart = bool(startable(steps.read_corosync_conf(args))[1])  # the fetched file has the lines that corosync 3 needs
+    if steps.was_interrupted(found) and not steps.may_corosync_run_cluster(present.cluster_name):
+        restart = True  # a `join` was killed between corosync.conf and the key or the settings
     plan = [
         f"fetch the key and the settings from {args.source}, and its corosync.conf if it differs; earlier files are kept",
         *steps.start_plan_lines(vms=None, corosync=restart),

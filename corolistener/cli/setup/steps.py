@@ -260,6 +260,7 @@ def set_up_or_roll_back(
     which = systemd.UNITS if corosync else systemd.DAEMON
     shipped_files = unpackaged_files() if systemd.is_running() else {}
     conf = Path(load_settings(args).cluster.corosync_conf)
+    hook_may_be_new = originals.unfinished_mark(conf).exists()  # a killed set-up may not have restarted libvirt
     replaced = [originals.unfinished_mark(conf), *originals.backup_paths(conf), *replaced]
     restorers, before, opened = (
         [save_for_restore(path) for path in (*replaced, *_other_setup_files(shipped_files))],
@@ -276,7 +277,7 @@ def set_up_or_roll_back(
         if corosync:
             ports.refuse_taken(found, read_corosync_conf(args))
         mirroring.hide_from_lvm(found)
-        new_hook = found.vms.uri is not None and hooks.install_libvirt_hook(found, Path(hooks.DIRECTORY))
+        new_hook = found.vms.uri is not None and (hooks.install_libvirt_hook(found, Path(hooks.DIRECTORY)) or hook_may_be_new)
         opened = tls.set_up_certificates(found, key_paths(found), read_corosync_conf(args))
         if systemd.is_running():
             for line in systemd.install_missing_files(shipped_files):
@@ -307,7 +308,7 @@ def finish_interrupted_setup(args: argparse.Namespace, facts: Facts, before_firs
     `before_first_start` is not called. Raises RequestRefused, ConfigError, EffectError.
     """
     print(f"the set-up of this machine for cluster {facts.cluster_name} was interrupted")
-    is_started = _may_corosync_run_cluster(facts.cluster_name)
+    is_started = may_corosync_run_cluster(facts.cluster_name)
     show_plan(args, start_plan_lines(load_settings(args).vms.uri, corosync=not is_started))
     if args.dry_run:
         return
@@ -317,7 +318,8 @@ def finish_interrupted_setup(args: argparse.Namespace, facts: Facts, before_firs
         set_up_or_roll_back(args, before_first_start, [settings_file(args)])
 
 
-def _may_corosync_run_cluster(name: str) -> bool:
+def may_corosync_run_cluster(name: str) -> bool:
+    """Return whether corosync runs this cluster here, or does not answer."""
     try:
         return start_thread(ring.query_corosync).result(COROSYNC_S).values.get("totem.cluster_name") == name
     except (LibraryUnavailable, NotExist):  # corosync does not run

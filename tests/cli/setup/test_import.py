@@ -129,6 +129,18 @@ def test_an_address_that_pacemaker_holds_is_named(typed: Type, root: Path, monke
     assert "Pacemaker holds 192.0.2.10 and will keep it: delete its resource vip" in got.err
 
 
+def test_a_join_that_was_killed_before_the_key_is_no_import(
+    typed: Type, root: Path, member: Member, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The machine has the cluster's corosync.conf, but corosync still runs the distribution's file."""
+    (root / "corosync.conf").write_bytes(by_hand(MEMBER))
+    assert "started corolistener" in typed("join", MEMBER, "--dry-run").out
+    (root / "setup.unfinished").touch()
+    assert "started corosync and corolistener" in typed("join", MEMBER, "--dry-run").out
+    monkeypatch.setattr("corolistener.cli.setup.steps.may_corosync_run_cluster", lambda name: True)
+    assert "started corolistener" in typed("join", MEMBER, "--dry-run").out, "a stale mark restarts no member's corosync"
+
+
 def test_another_node_follows_with_join(
     typed: Type, root: Path, member: Member, daemon: Told, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 from daemon.serving import Told
@@ -78,6 +79,22 @@ def test_an_interrupted_set_up_is_finished(typed: Type, root: Path, daemon: Told
     assert (again.status, "no file is changed" in again.out) == (0, False)
     assert (hook.exists(), (root / "setup.unfinished").exists()) == (True, False)
     assert contents(root)["corosync.conf"] == finished["corosync.conf"]
+
+
+@pytest.mark.parametrize("interrupted", [False, True])
+def test_libvirt_finds_the_hook_of_an_interrupted_set_up(
+    typed: Type, root: Path, daemon: Told, monkeypatch: pytest.MonkeyPatch, interrupted: bool
+) -> None:
+    """libvirt's TLS port is open already, so only the hook asks for a restart."""
+    daemon.reply, daemon.answer = status(1, master=1, cluster="vms"), token
+    assert typed("init", "--name", "vms", "--address", own_address(), "--vms", "test:///default").status == 0
+    if interrupted:
+        (root / "setup.unfinished").touch()
+    units = create_autospec(steps.systemd)
+    monkeypatch.setattr(steps, "systemd", units)
+    monkeypatch.setattr(steps, "unpackaged_files", dict)
+    steps.set_up_or_roll_back(argparse.Namespace(config=str(root / "corolistener.toml")), lambda: None, [], corosync=False)
+    assert units.restart_running.called == interrupted
 
 
 def test_another_name_gets_harmless_advice(typed: Type, root: Path, daemon: Told) -> None:
