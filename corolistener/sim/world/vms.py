@@ -50,6 +50,7 @@ from corolistener.core.protocol.events import (
     RecoveryAsked,
     RequestMade,
     Result,
+    StoragesChanged,
     WatchdogArmed,
 )
 from corolistener.core.protocol.lanes import LaneKind
@@ -151,8 +152,13 @@ class VmWorld:
             hypervisor,
             Watchdog(world.heap, self.options.watchdog_ms, partial(self._reset_machine, node, "the watchdog bites")),
             Agent(node, world.heap, world.chance, partial(self._reset_machine, node, "is switched off by its fence agent")),
-            Path(world.heap, hypervisor, partial(self._post_event, node)),
+            Path(world.heap, hypervisor, partial(self._report_storages, node)),
         )
+
+    def _report_storages(self, node: NodeId, event: StoragesChanged) -> None:
+        """Report the result of a storage's test. As on a real node, a failed storage also leaves the capacity."""
+        self._post_event(node, event)
+        self.report_capacity(node)
 
     def _reachable_hypervisor(self, node: NodeId, other: NodeId, anyway: bool) -> Hypervisor | None:
         there = other in self.nodes and self.world.machines[other].powered and self.nodes[other].hypervisor.answers
@@ -185,6 +191,8 @@ class VmWorld:
     def vm_config_of(self, node: NodeId) -> VmConfig:
         o = self.options
         measured = replace(o.capacity_of(node), lacks=self.lacks.get(node, frozenset()))
+        if self.nodes[node].path.noticed:
+            measured = replace(measured, storages=measured.storages - {STORAGE})
         is_measured = self.nodes[node].hypervisor.answers and node not in self.unmeasured | self.blind
         capacity = measured if is_measured else None
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
