@@ -249,10 +249,10 @@ def describe_unprotected(found: Sequence[Unprotected], names: dict[int, str]) ->
 
 
 def unknown_vm_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Iterator[str]:
-    """Yield on which nodes unmanaged VMs may run unseen, in one line for each reason."""
+    """Yield which nodes may have unmanaged VMs that are not listed, in one line for each reason."""
     for why in sorted({each["unknown"] for each in found} - {""}):
         nodes = join_words([node_name(names, each["node"]) for each in found if each["unknown"] == why], NAMED_MOST)
-        yield f"it is unknown which unmanaged VMs run on {nodes} ({render.describe(UNKNOWN_VMS, why)})"
+        yield f"unmanaged VMs cannot be listed for {nodes} ({render.describe(UNKNOWN_VMS, why)})"
 
 
 def unprotected_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Iterator[str]:

@@ -35,7 +35,7 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
         assert re.search(r'node_vms_unmanaged.*node="n3". 1.0', web.get("/metrics").body)
         cluster.play("kill n3", "advance 30s")
         for path in ("/", "/plan?lose=3", "/node?id=3", "/vms"):
-            web.shows(path, "it is unknown which unmanaged VMs run on n3")
+            web.shows(path, "unmanaged VMs cannot be listed for n3")
 
 
 def test_the_overview_follows_a_lost_uplink(tmp_path: Path) -> None:

@@ -65,7 +65,10 @@ def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
     scene.play("order n1 maintenance n2", "advance 2s")
     assert said(typed, "node", "2")[:2] == ["n2 could be master", "n2 gets no VMs: in maintenance"]
     scene.play("daemon-kill n3", "advance 2s")
-    assert said(typed, "node", "n3") == ["n3 is in corosync's ring, but its corolistener does not run"]
+    assert said(typed, "node", "n3") == [
+        "n3 is in corosync's ring, but its corolistener does not run",
+        "unmanaged VMs cannot be listed for n3 (not a member)",
+    ]
 
 
 def test_there_is_an_answer_without_a_proof_and_without_a_quorum(typed: Type, scene: Scene) -> None:

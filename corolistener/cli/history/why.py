@@ -188,8 +188,8 @@ def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if missing := why_text.explain_absence(node):
         yield f"{name} {missing}"
         yield from why_text.disk_heartbeat_lines(node)
-        yield from unprotected
         yield from _absent_node_lines(facts, node)
+        yield from unprotected
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"

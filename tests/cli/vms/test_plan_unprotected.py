@@ -75,10 +75,10 @@ def test_a_node_that_cannot_list_its_vms_is_not_called_empty(typed: Type, scene:
     assert found["unknown"] == why
     for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "status", "why node n1"):
         done = typed(*command.split())
-        assert "it is unknown which unmanaged VMs run on n1" in done.out + done.err, command
+        assert "unmanaged VMs cannot be listed for n1" in done.out + done.err, command
         assert "no VM runs there" not in done.out
     drained = typed("drain", "n1")
     if why == "absent":
         assert (drained.status, "n1 is no longer a member" in drained.err) == (1, True)
     else:
-        assert (drained.status, "it is unknown which unmanaged VMs run on n1" in drained.out) == (0, True)
+        assert (drained.status, "unmanaged VMs cannot be listed for n1" in drained.out) == (0, True)
