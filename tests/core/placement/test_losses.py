@@ -115,12 +115,12 @@ def test_the_search_agrees_with_the_reference() -> None:
         beyond_the_count += found.fits and not fits
         met.update(against or ())
     assert beyond_the_count > 5
-    assert met >= set(Obstacle) - {Obstacle.IMMOVABLE, Obstacle.CONTRADICTION}
+    assert met >= set(Obstacle) - {Obstacle.IMMOVABLE, Obstacle.FAULT, Obstacle.CONTRADICTION}
 
 
 def test_the_count_knows_every_obstacle() -> None:
     counted = {Obstacle.TOGETHER, Obstacle.APART, Obstacle.LIMIT, Obstacle.CPUS, Obstacle.MEMORY}
-    assert set(Obstacle) - PERMANENT - {Obstacle.IMMOVABLE} == counted
+    assert set(Obstacle) - PERMANENT - {Obstacle.IMMOVABLE, Obstacle.FAULT} == counted
 
 
 def cluster(memories: list[int], *vms: tuple[Vm, int]) -> Layout:
