@@ -2,14 +2,22 @@
 
 import pytest
 
-from lab import disk, manual, pairs, qdevice
+from lab import disk, manual, pairs, qdevice, sites
 from lab.cluster import wait_for
-from lab.pages.test_fencing_page import AS_AFTER_INIT
 from lab.stories import in_force
 from lab.typist import Typist
 from lab.vm_stories import vms
 
 pytestmark = pytest.mark.long
+
+AS_AFTER_INIT = {
+    "dogs": True,
+    "timers": pairs.TIMERS,
+    "fencing": sites.DEFAULTS | {"agent": None},
+    "service": {"hook": None, "unit": "none"},
+    "cloud": {"ip": None, "device": None, "mask": None},
+    "disk_faults": False,
+}
 
 
 def test_the_arbiter_and_a_node_that_is_alone(machine_can):
