@@ -4,6 +4,7 @@ libvirt loses the reason of a stop when it restarts, and with the VM's definitio
 translated (qemuProcessStop, qemuMigrationSrcStart). All functions block. The keeper imports this module: keep it light.
 """
 
+import contextlib
 import os
 import re
 import time
@@ -37,6 +38,12 @@ def _find_last_line(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tup
 def has_migrated(name: str, logs: str = LOGS) -> bool:
     """Return whether the last instance of this name has ended with a complete migration."""
     return _find_last_line(name, logs)[1] == b"shutting down, reason=migrated"
+
+
+def sync_to_disk(name: str, logs: str = LOGS) -> None:
+    """Make the log outlast a power loss. A missing log is no error. virtlogd never syncs it."""
+    with contextlib.suppress(OSError), open(f"{logs}/{name}.log", "rb") as file:
+        os.fsync(file.fileno())
 
 
 def has_exited_in_order(name: str, logs: str = LOGS) -> bool:

@@ -36,6 +36,8 @@ class Migrated:
         self._last: dict[VmName, tuple[str, int]] = {}
         """The UUID and the generation of the last instance of each name."""
         self._heard: set[VmName] = set()
+        self._unsynced: set[VmName] = set()
+        """The VMs whose last start may be missing from the log on the disk."""
         self._due = asyncio.Event()
 
     def on_libvirt_event(self, news: Told) -> None:
@@ -51,6 +53,7 @@ class Migrated:
             last = inspected.uuid, inspected.observed.generation
             if self._last.get(name) != last:
                 self._last[name] = last
+                self._unsynced.add(name)
                 self._due.set()
         elif name in self._last:
             uuid, generation = self._last[name]
@@ -89,10 +92,21 @@ class Migrated:
         while await self._due.wait():
             self._due.clear()
             text = json.dumps(self._last).encode()
+            started = sorted(self._unsynced)
+            self._unsynced.clear()
             try:
-                await run_in_thread(
-                    partial(write_atomically, Path(state, FILE), text, Owner(0o600), Path(state, f".{FILE}.new"))
-                )
+                await run_in_thread(partial(_store_generations, state, text, started))
             except OSError:
                 self._due.set()
             await asyncio.sleep(REST_S)
+
+
+def _store_generations(state: str, text: bytes, started: list[VmName]) -> None:
+    """Write the file, after the logs of the VMs that have started. Raises OSError. Blocks.
+
+    Otherwise a power loss could keep a new generation, and lose its start. The log would then end with the migration of an
+    earlier instance, and the VM would count as having left the cluster.
+    """
+    for name in started:
+        domain_log.sync_to_disk(name)
+    write_atomically(Path(state, FILE), text, Owner(0o600), Path(state, f".{FILE}.new"))

@@ -1,6 +1,9 @@
 """A migration that ends while the daemon has no connection to libvirt (safety rule 55)."""
 
 import asyncio
+import os
+from functools import partial
+from pathlib import Path
 
 import libvirt
 import pytest
@@ -10,7 +13,8 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import MigratedAway, ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.effects.vm.meanings import meaning_of_state
-from corolistener.effects.vm.reports.migrated import Migrated
+from corolistener.effects.vm.reports.migrated import FILE, Migrated
+from corolistener.host.hypervisor import domain_log
 from corolistener.ids import VmName
 
 NAME = VmName("a-vm-without-a-log")
@@ -40,3 +44,25 @@ def test_an_instance_without_a_label_counts() -> None:
     migrated.on_vm_inspected(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
     migrated.on_all_vms_inspected({}, [NAME])
     assert events == [MigratedAway(NAME, "uuid", 0)]
+
+
+def test_the_log_of_a_start_is_on_the_disk_before_its_generation(tmp_path, monkeypatch):
+    """Otherwise a power loss leaves the new generation beside a log that ends with an earlier migration."""
+    log = tmp_path / f"{NAME}.log"
+    log.write_text("2027-01-04 22:11:00.000+0000: starting up\n")
+    synced = []
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(Path(f"/proc/self/fd/{descriptor}").resolve()))
+    monkeypatch.setattr(domain_log, "sync_to_disk", partial(domain_log.sync_to_disk, logs=str(tmp_path)))
+
+    async def start_and_save():
+        migrated = Migrated(lambda event: None, lambda uuid: True)
+        instance = ObservedInstance(Vm(NAME, 0, uuid="uuid"), VmState.RUNNING, 3)
+        migrated.on_vm_inspected(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
+        saving = asyncio.create_task(migrated.save_generations_forever(str(tmp_path)))
+        async with asyncio.timeout(60):
+            while not (tmp_path / FILE).exists():
+                await asyncio.sleep(0.01)
+        saving.cancel()
+
+    asyncio.run(start_and_save())
+    assert synced[0] == log
