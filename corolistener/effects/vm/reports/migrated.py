@@ -52,8 +52,8 @@ class Migrated:
         if inspected is not None and inspected.observed is not None:
             last = inspected.uuid, inspected.observed.generation
             if self._last.get(name) != last:
-                self._last[name] = last
                 self._unsynced.add(name)
+                self._last[name] = last
                 self._due.set()
         elif name in self._last:
             uuid, generation = self._last[name]

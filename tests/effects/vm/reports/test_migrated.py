@@ -59,9 +59,10 @@ def test_the_log_of_a_start_is_on_the_disk_before_its_generation(tmp_path, monke
         instance = ObservedInstance(Vm(NAME, 0, uuid="uuid"), VmState.RUNNING, 3)
         migrated.on_vm_inspected(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
         saving = asyncio.create_task(migrated.save_generations_forever(str(tmp_path)))
-        async with asyncio.timeout(60):
-            while not (tmp_path / FILE).exists():
-                await asyncio.sleep(0.01)
+        for _ in range(6000):
+            if (tmp_path / FILE).exists():
+                break
+            await asyncio.sleep(0.01)
         saving.cancel()
 
     asyncio.run(start_and_save())
