@@ -11,7 +11,10 @@ import time
 
 LOGS = "/var/log/libvirt/qemu"
 TAIL = 1 << 16
-LINE = re.compile(rb"^([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migration|shutting down, reason=\w+)", re.MULTILINE)
+SUFFIXES = ("log", "log.0")
+"""virtlogd may just have begun a new file."""
+LINE = re.compile(rb"^\0*([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migration|shutting down, reason=\w+)", re.MULTILINE)
+"""A power loss can leave zeros, which the next line then follows."""
 JOB = re.compile(rb"<job [^<>]*async='migration out'[^<>]*>")
 LAST_PAGE = b"<domstatus state='paused' reason='migration'"
 STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
@@ -20,7 +23,7 @@ START_OR_EXIT = re.compile(rb"^([^\n]*?): (starting up|terminating on signal 15|
 
 def _find_last_line(name: str, logs: str, line: re.Pattern[bytes] = LINE) -> tuple[bytes, bytes]:
     """Return the time and the words of the last such line. Both are empty if there is none."""
-    for suffix in ("log", "log.0"):  # virtlogd may just have begun a new file
+    for suffix in SUFFIXES:
         try:
             with open(f"{logs}/{name}.{suffix}", "rb") as file:
                 file.seek(max(0, os.fstat(file.fileno()).st_size - TAIL))
@@ -42,8 +45,9 @@ def has_migrated(name: str, logs: str = LOGS) -> bool:
 
 def sync_to_disk(name: str, logs: str = LOGS) -> None:
     """Make the log outlast a power loss. A missing log is no error. virtlogd never syncs it."""
-    with contextlib.suppress(OSError), open(f"{logs}/{name}.log", "rb") as file:
-        os.fsync(file.fileno())
+    for suffix in SUFFIXES:
+        with contextlib.suppress(OSError), open(f"{logs}/{name}.{suffix}", "rb") as file:
+            os.fsync(file.fileno())
 
 
 def has_exited_in_order(name: str, logs: str = LOGS) -> bool:

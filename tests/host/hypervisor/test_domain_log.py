@@ -41,3 +41,9 @@ def test_a_source_whose_job_has_ended_after_the_last_page(tmp_path, reason, tain
     (tmp_path / "web.log").write_text(log)
     status = f"<domstatus state='paused' reason='{reason}' pid='7'>{taint}"
     assert domain_log.is_handed_over("web", status.encode(), str(tmp_path)) is handed_over
+
+
+def test_a_start_counts_behind_the_zeros_of_a_power_loss(tmp_path):
+    migrated = b"2027-01-04 22:10:27.000+0000: shutting down, reason=migrated\n"
+    (tmp_path / "web.log").write_bytes(migrated + bytes(300) + b"2027-01-04 22:11:38.000+0000: starting up libvirt\n")
+    assert not domain_log.has_migrated("web", str(tmp_path))

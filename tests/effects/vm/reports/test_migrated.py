@@ -46,9 +46,10 @@ def test_an_instance_without_a_label_counts() -> None:
     assert events == [MigratedAway(NAME, "uuid", 0)]
 
 
-def test_the_log_of_a_start_is_on_the_disk_before_its_generation(tmp_path, monkeypatch):
+@pytest.mark.parametrize("suffix", ["log", "log.0"])
+def test_the_log_of_a_start_is_on_the_disk_before_its_generation(suffix, tmp_path, monkeypatch):
     """Otherwise a power loss leaves the new generation beside a log that ends with an earlier migration."""
-    log = tmp_path / f"{NAME}.log"
+    log = tmp_path / f"{NAME}.{suffix}"
     log.write_text("2027-01-04 22:11:00.000+0000: starting up\n")
     synced = []
     monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(Path(f"/proc/self/fd/{descriptor}").resolve()))
