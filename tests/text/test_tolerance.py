@@ -16,6 +16,7 @@ from corolistener.text import tolerance
 VMS = ("vm create spare memory=10G on n1", "settle", "vm stop spare", "vm create db on n2 memory=8G")
 BEGIN = ("nodes 3", "vms memory=16G tolerate=1", "boot", "settle", *VMS, "vm create web on n3 memory=8G", "settle")
 LOSES = "it would no longer be certain that all VMs survive the loss of any node ([vms] tolerate)"
+UNMET = "warning: even without this change, not all VMs would survive the loss of any node"
 
 
 @pytest.fixture
@@ -87,7 +88,19 @@ def test_a_start_is_refused_until_the_operator_overrides(typed: Type, scene: Sce
     assert (done.status, "spare  n1    not enough memory (2 nodes)" in done.out) == (1, True)
     for words in (("maintenance", "n1", "on"), ("drain", "n1", "--no-wait")):
         done = typed(*words)
-        assert (done.status, "warning: it is already uncertain" in done.err) == (0, True)
+        assert (done.status, UNMET in done.err) == (0, True)
+
+
+def test_the_warning_is_definite_if_the_quorum_has_no_vote_to_spare(typed: Type, scene: Scene) -> None:
+    scene.play("kill n3", "advance 40s")
+    assert typed("plan", "--any", "1").out.splitlines()[-1].startswith("no: ")
+    assert UNMET in typed("maintenance", "n2", "on").err
+
+
+def test_the_warning_is_not_definite_without_a_bad_case(typed: Type, scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert typed("vm", "start", "spare", "--overcommit").status == 0
+    monkeypatch.setattr("corolistener.core.placement.losses.WORK_PER_NODE", 10**9)
+    assert "warning: it is already uncertain" in typed("maintenance", "n1", "on").err
 
 
 def test_each_command_has_the_override(typed: Type, scene: Scene) -> None:

@@ -69,6 +69,11 @@ def count_survivable_losses(layout: Layout, pinned: Pinned, most: int, work: int
     return losses
 
 
+def is_count_exact(layout: Layout, pinned: Pinned, count: int, work: int) -> bool:
+    """Return whether `count_survivable_losses` has stopped at `count` because of a bad case, and not for lack of work."""
+    return bool(layout.vms_already_down(pinned)) or _can_try_all_cases(layout, count + 1, work)
+
+
 def shortfalls_by_node(layout: Layout, pinned: Pinned) -> dict[NodeId, int]:
     """Return the nodes whose loss alone would leave VMs down, each with the number of these VMs. Takes one plan a node."""
     cases = ((node, _play_last_stage(layout, pinned, (((node,), (node,)),))[1]) for node in _nodes_heaviest_first(layout))

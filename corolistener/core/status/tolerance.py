@@ -43,19 +43,23 @@ def objection_to_change(s: StatusScope, change: Rows) -> Objection | None:
     if work <= 0:
         return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
     uncertain = Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
-    if failover.find_bearable_losses(s, wanted, failover.basic_gaps).losses == wanted:
-        if _survives_losses(
-            cluster_layout(s, replace(change, placed=tuple(_with_planned_node(s, row) for row in change.placed))), wanted, work
-        ):
-            return uncertain if _has_mirror_with_single_copy(s) else None
-        if _survives_losses(cluster_layout(s, EMPTY), wanted, work):
-            why = f"it would no longer be certain that all VMs survive {promise}"
-            return Objection(why, s.config.vms.refuses_overcommit, caused=True)
-    return uncertain
-
-
-def _has_mirror_with_single_copy(s: StatusScope) -> bool:
-    return any(failover.mirror_gaps(s, frozenset({node})) for node in s.group.present)
+    unmet = Objection(f"even without this change, not all VMs would survive {promise}; {plan}", binding=False)
+    bearable = failover.find_bearable_losses(s, wanted, failover.basic_gaps)
+    if bearable.losses < wanted:
+        return unmet if bearable.gaps else uncertain
+    after = cluster_layout(s, replace(change, placed=tuple(_with_planned_node(s, row) for row in change.placed)))
+    if losses.count_survivable_losses(after, after.pinned_vms(), wanted, work) == wanted:
+        lacks = {gap["why"] for node in s.group.present for gap in failover.mirror_gaps(s, frozenset({node}))}
+        if failover.Lack.MIRROR.value in lacks:
+            return unmet
+        return uncertain if lacks else None
+    before = cluster_layout(s, EMPTY)
+    pinned = before.pinned_vms()
+    survived = losses.count_survivable_losses(before, pinned, wanted, work)
+    if survived == wanted:
+        why = f"it would no longer be certain that all VMs survive {promise}"
+        return Objection(why, s.config.vms.refuses_overcommit, caused=True)
+    return unmet if losses.is_count_exact(before, pinned, survived, work) else uncertain
 
 
 def is_kept_after(s: StatusScope, change: Rows) -> bool:
@@ -73,10 +77,6 @@ def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
     if found is None or not found.binding:
         return ""
     return f"{found.why}; `{commands.vm_command('start --overcommit', row.vm.name)}` starts it anyway"
-
-
-def _survives_losses(layout: Layout, wanted: int, work: int) -> bool:
-    return losses.count_survivable_losses(layout, layout.pinned_vms(), wanted, work) == wanted
 
 
 def _with_planned_node(s: StatusScope, row: Placed) -> Placed:
