@@ -59,13 +59,28 @@ def check_quorum(found: Found) -> Iterator[Finding]:
     if votes is None:
         return
     text = f"{votes.here} votes are present, {votes.needed} are needed"
-    if not votes.quorate:
+    if needed := _lowered_quorum(found, votes):
+        text = f"quorum needs {needed}, because the members go on without the absent nodes"
+        text += f" (corosync has {votes.here} of the {votes.needed} votes that it counts as a quorum)"
+        if votes.here > votes.needed:
+            yield Finding(OK, "quorum", text)
+        else:
+            yield Finding(WARNING, "quorum", f"{text}: if one more node is lost, everything stops")
+    elif not votes.quorate:
         if found.status is None or found.status["quorate"]:  # otherwise the diagnosis reports it
             yield Finding(ERROR, "quorum", f"{render.NO_QUORUM} ({text})")
     elif 1 < votes.here == votes.needed:
         yield Finding(WARNING, "quorum", f"{text}: if one more node is lost, everything stops")
     else:
         yield Finding(OK, "quorum", text)
+
+
+def _lowered_quorum(found: Found, votes: Votes) -> int:
+    """Return the votes that a quorate daemon needs, if they are fewer than corosync needs; else 0 (safety rule 25)."""
+    if found.status is None or "info" not in found.status:
+        return 0
+    info = found.status["info"]
+    return info["quorum"] if info["quorate"] and info["quorum"] < votes.needed else 0
 
 
 def check_config_versions(found: Found) -> Iterator[Finding]:

@@ -7,6 +7,11 @@ import pytest
 from daemon.simulated import Scene, simulated
 
 from cli.conftest import Type
+from corolistener.cli.checks import ring
+from corolistener.cli.checks.findings import Found, Ring, Votes
+from corolistener.client import connect_admin
+from corolistener.diagnosis.problems import fetch_diagnosis
+from corolistener.settings.schema import Settings
 
 PAIR = (
     "nodes 2 disk arbiter device=1 lease_ms=7130 no-cloud",
@@ -61,3 +66,13 @@ def test_the_survivor_is_the_last_host(typed: Type, scene: Scene) -> None:
     assert "nodes without a tie-breaker needs a quorum device" in planned
     assert "no other node takes VMs now" in planned
     assert planned.endswith("if n1 were lost, 0 of 2 VMs would go to other nodes\n"), "with n2 back, they would go"
+
+
+@pytest.mark.parametrize("votes", [Votes(True, 2, 2), Votes(False, 1, 2)], ids=["with the tie-breaker", "without it"])
+def test_check_and_status_name_the_same_quorum_on_the_survivor(typed: Type, scene: Scene, root: Path, votes: Votes) -> None:
+    scene.play("kill n2", "advance 60s")
+    assert "this node has 1, quorum 1\n" in typed("status", "--verbose").out
+    with connect_admin(str(root / "run")) as daemon:
+        status = fetch_diagnosis(daemon.request)
+    [finding] = ring.check_quorum(Found(Settings(), None, None, Ring({}, votes), status))
+    assert (finding.level, finding.text.split(",")[0]) == ("warning", "quorum needs 1")
