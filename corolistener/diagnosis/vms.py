@@ -205,8 +205,11 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
         return
     if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
         unmet = render.describe_unmet_tolerance(answers["tolerance"], format_loss_of(wanted))
-        text = f"the reserve is too small: {unmet} ([vms] tolerate)"
-        yield Fault(text, f"see `corolistener plan --any {wanted}`")
+        if answers["tolerance"]["blocked"] and not answers["tolerance"]["short"]:
+            headline = "the cluster tolerates no loss now"  # more memory would not help
+        else:
+            headline = "the reserve is too small"
+        yield Fault(f"{headline}: {unmet} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`")
 
 
 @rule("vms-starting", NOTE)

@@ -125,6 +125,8 @@ def _why_drill_is_refused(link: Link, status: Status, prospect: Prospect, levels
     if prospect["gaps"]:
         return f"without it, {vm_text.describe_gap(prospect['gaps'][0], vm_text.node_names(status['nodes']))}"
     if not levels and not prospect["watchdog_ms"]:
+        if _fetch_carrier(link)["hypervisor"] is False:
+            return "it runs no VMs, so there is no failover of VMs to prove, and it has no fence agent or watchdog to try"
         return "this node has no fence agent for it, and its watchdog is no proof"
     if link.args.dry_run:
         planned = dry_runs.plan_drain(link.args.config, link.daemon, link.node)

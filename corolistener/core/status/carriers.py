@@ -44,7 +44,7 @@ def _describe_vm_host(s: StatusScope, node: NodeId, name: str, used_kib: int, vm
         "id": node,
         "name": name,
         "here": node in s.group.present,
-        "hypervisor": _has_hypervisor(s, node),
+        "hypervisor": has_hypervisor(s, node),
         "takes": not why,
         "why": why,
         **_describe_capacity(s, node, used_kib),
@@ -56,7 +56,7 @@ def _describe_vm_host(s: StatusScope, node: NodeId, name: str, used_kib: int, vm
     }
 
 
-def _has_hypervisor(s: StatusScope, node: NodeId) -> bool | None:
+def has_hypervisor(s: StatusScope, node: NodeId) -> bool | None:
     """Return whether a node's settings name a hypervisor, or None if that is unknown."""
     peer = s.group.peers.get(node)
     if peer is not None and node in s.group.present:
