@@ -56,6 +56,15 @@ def read_trusted(path: str | Path, most: int) -> bytes:
     return b"" if is_dev_null(look) else files.read_limited(Path(path), most)[0]
 
 
+def why_not_executable(program: str) -> str:
+    """Return why there is no executable file at this path, or ''. Blocks."""
+    if not os.path.isfile(program):
+        return "no program exists at this path"
+    if not os.access(program, os.X_OK):
+        return "the file is not executable: run chmod +x"
+    return ""
+
+
 def untrusted_program_errors(programs: Iterable[str]) -> list[ConfigError]:
     """Report an error for each program that is untrusted, or whose shebang names an untrusted interpreter. Blocks."""
     found = []

@@ -17,6 +17,8 @@ FINDINGS = {
     "new": "is new: the cluster adopts it",
 }
 """The text for each way in which a VM can differ from the ledger (core/status/comparison)."""
+UNSEEN_ON_ABSENT_NODE = "should run, but its node is absent"
+UNSEEN_ON_MEMBER = "should run, but the hypervisor of its node does not report its state"
 ABSENT = {
     "proven": "it is proven to run nothing",
     "agent": "its fence agent switches it off if it has VMs that should run; no timeout is a proof about it",
@@ -68,10 +70,17 @@ def straggler_lines(status: Status) -> Iterator[str]:
             yield f"{nodes}: not armed since `corolistener arm`; only a fence agent or an operator can prove it off"
 
 
+def _describe_finding(code: str, is_node_absent: bool) -> str:
+    if code != "unseen":
+        return render.describe(FINDINGS, code)
+    return UNSEEN_ON_ABSENT_NODE if is_node_absent else UNSEEN_ON_MEMBER
+
+
 def comparison_lines(answer: Armed, status: Status) -> Iterator[str]:
     """Yield what `arm` has found."""
+    absent = {each["node"] for each in answer["absent"]}
     rows = [
-        (each["vm"], _join_node_names([each["node"]], status), render.describe(FINDINGS, each["found"]))
+        (each["vm"], _join_node_names([each["node"]], status), _describe_finding(each["found"], each["node"] in absent))
         for each in answer["found"]
     ]
     if rows:

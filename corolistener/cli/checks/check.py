@@ -54,6 +54,7 @@ from corolistener.effects.keys.keys import AUTHKEY, load_keys
 from corolistener.effects.service.probes import Needs, network_device_exists, required_directories
 from corolistener.effects.service.probes import find_unmet_needs as problems_here
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host import trust
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.systemd import UNIT_DIRECTORIES
@@ -292,10 +293,10 @@ def _check_service_hooks(found: Found) -> Iterator[Finding]:
     for name in ("hook", "moved", "relocate", "placed"):
         if (program := getattr(service, name)) is None:
             continue
-        if os.path.isfile(program) and os.access(program, os.X_OK):
-            yield Finding(OK, "service", f"{name} {program}")
+        if why := trust.why_not_executable(program):
+            yield Finding(ERROR, "service", f"{name}: {why}", program)
         else:
-            yield Finding(ERROR, "service", f"{name}: no program exists at this path, or it is not executable", program)
+            yield Finding(OK, "service", f"{name} {program}")
 
 
 def _check_agent_settings(found: Found) -> Iterator[Finding]:
@@ -304,10 +305,10 @@ def _check_agent_settings(found: Found) -> Iterator[Finding]:
     for node in found.facts.nodes if found.facts is not None else ():
         known |= {node.nodeid, node.name}
     for agent in settings.agents:
-        if os.path.isfile(agent.program) and os.access(agent.program, os.X_OK):
-            yield Finding(OK, "fence agent", f"{agent.program} for {', '.join(map(str, agent.nodes))}")
+        if why := trust.why_not_executable(agent.program):
+            yield Finding(ERROR, "fence agent", why, agent.program)
         else:
-            yield Finding(ERROR, "fence agent", "no program exists at this path, or it is not executable", agent.program)
+            yield Finding(OK, "fence agent", f"{agent.program} for {', '.join(map(str, agent.nodes))}")
         if strange := [str(node) for node in agent.nodes if found.facts is not None and node not in known]:
             yield Finding(WARNING, "fence agent", f"no such node in the nodelist: {', '.join(strange)}", settings.path)
     if any(agent.options for agent in settings.own_agents()) and os.stat(settings.path).st_mode & 0o077:

@@ -9,6 +9,7 @@ from pathlib import Path
 from corolistener.cli.checks import host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.host import trust
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import is_running
 from corolistener.settings.schema import shipped_hook_path
@@ -23,8 +24,8 @@ def check_local_setup(found: Found) -> Iterator[Finding]:
     database = found.settings.database
     if database.directory is None:
         return
-    if not os.access(database.hook, os.X_OK):
-        yield Finding(ERROR, "database", "hook: no program exists at this path, or it is not executable", database.hook)
+    if why := trust.why_not_executable(database.hook):
+        yield Finding(ERROR, "database", f"hook: {why}", database.hook)
     if not os.path.exists(database.directory):
         yield Finding(NOTE, "database", "there is no data yet: slaves copy it from the master", database.directory)
     start = Path("/etc/postgresql", *Path("/", database.directory).parts[-2:], "start.conf")

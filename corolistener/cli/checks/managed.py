@@ -19,6 +19,7 @@ from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import has_libvirt, hypervisor_kind_of
 from corolistener.effects.vm.storages import POOL, Disk, exclusively_written_images, find_shared_storage
 from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import trust
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.vm_addresses import resolve_vm_addresses
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from corolistener.effects.vm.audit import Audit
 
 NAMES_MOST = 5
-NO_PROGRAM = "no program exists at this path, or it is not executable"
 
 
 def build_checks(found: Found) -> list[Check]:
@@ -131,8 +131,8 @@ def _check_disk_access(found: Found) -> Iterator[Finding]:
 def _check_image_locks(found: Found) -> Iterator[Finding]:
     """Try one lock on each shared file system. A VM that runs on another node holds it, so nothing is written or locked."""
     settings = found.settings.vms
-    if settings.release_locks and not os.access(settings.storage_hook, os.X_OK):
-        yield Finding(ERROR, "locks", NO_PROGRAM, settings.storage_hook, code=codes.LOCKS)
+    if settings.release_locks and (why := trust.why_not_executable(settings.storage_hook)):
+        yield Finding(ERROR, "locks", why, settings.storage_hook, code=codes.LOCKS)
     if not has_libvirt() or found.facts is None or (told := _fetch_vms(found)) is None:
         return
     me, pools = find_own_node_id(found.facts.nodes), _fetch_pool_paths(found)
@@ -204,8 +204,8 @@ def _definition_findings(vm: Vm, me: int | None, differs: bool, missing: Sequenc
 def _check_volumes(found: Found) -> Iterator[Finding]:
     """Check the storage hook, and that each member has exactly the volumes of its VMs active."""
     settings = found.settings.vms
-    if not os.access(settings.storage_hook, os.X_OK):
-        yield Finding(ERROR, "volumes", NO_PROGRAM, settings.storage_hook, code=codes.VOLUMES)
+    if why := trust.why_not_executable(settings.storage_hook):
+        yield Finding(ERROR, "volumes", why, settings.storage_hook, code=codes.VOLUMES)
     if (told := _fetch_vms(found)) is None:
         return
     names, members = vm_text.node_names(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]

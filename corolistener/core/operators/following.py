@@ -5,7 +5,7 @@ from typing import NamedTuple
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.ids import NodeId
@@ -32,6 +32,16 @@ def is_change_settled(s: OperatorsScope, each: Followed) -> bool:
     ledger and the reports still show the failures of earlier requests.
     """
     return s.replica.version != each.granted_at
+
+
+def why_change_is_missing(s: OperatorsScope, each: Followed, overruled: str) -> str:
+    """Return why the ledger lacks a settled request's change. `overruled` says what a later request has done.
+
+    A master that still leads has stored the change. After a new term, this node cannot tell whether the change was lost.
+    """
+    if each.granted_at is not None and is_same_term(each.granted_at, s.replica.version):
+        return overruled
+    return f"{overruled}, or {UNSTORED}"
 
 
 def why_move_hangs(s: OperatorsScope, row: Placed) -> str:

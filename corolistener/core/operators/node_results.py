@@ -14,6 +14,7 @@ from corolistener.core.operators.following import (
     Result,
     is_change_settled,
     track_moves_and_failures,
+    why_change_is_missing,
     why_move_hangs,
 )
 from corolistener.core.operators.pending import Followed
@@ -58,7 +59,7 @@ def maintenance_result(s: OperatorsScope, each: Followed, request: MaintenanceRe
     if not is_change_settled(s, each):
         return None
     if (found is not None) != request.on or (request.drain and found is not None and not found.drained):
-        return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
+        return why_change_is_missing(s, each, f"the maintenance of {name} was changed by another request")
     if not request.drain:
         return Done(node)
     cancel = f"`corolistener maintenance {presence.command_argument(s, node)} off`"

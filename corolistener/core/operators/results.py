@@ -27,6 +27,7 @@ from corolistener.core.operators.following import (
     Result,
     is_change_settled,
     track_moves_and_failures,
+    why_change_is_missing,
     why_move_hangs,
 )
 from corolistener.core.operators.pending import Followed
@@ -136,7 +137,7 @@ def _vm_request_result(
     if row.frozen:
         return ways.describe_frozen_vm(s, row)
     if isinstance(request, CancelRequest):
-        return _cancel_stop_result(s, row) if request.stop else _cancel_migration_result(s, row, each.where)
+        return _cancel_stop_result(s, each, row) if request.stop else _cancel_migration_result(s, each, row)
     if isinstance(request, MoveRequest):
         return _track_move_result(s, each, row, each.before.node)
     if isinstance(request, RestartRequest):
@@ -247,18 +248,21 @@ def _group_move_result(s: OperatorsScope, row: Placed, source: NodeId) -> Result
     return Done(row.node)
 
 
-def _cancel_stop_result(s: OperatorsScope, row: Placed) -> Result:
+def _cancel_stop_result(s: OperatorsScope, each: Followed, row: Placed) -> Result:
     """A stop is cancelled when the VM's node no longer takes the guest's end for its own doing."""
-    if wishes.goal_of(s, row) is Goal.STOP or not row.on:
-        return f"the stop of {row.vm.name} was not cancelled: a later command stops it, or {UNSTORED}"
+    if not row.on:
+        return f"the stop of {row.vm.name} was not cancelled: it is off by now"
+    if wishes.goal_of(s, row) is Goal.STOP:
+        return why_change_is_missing(s, each, f"the stop of {row.vm.name} was not cancelled: a later command stops it")
     report = member_reports.instance_report(s, row.vm.name, row.node)
     return None if report is not None and report.ending else Done(row.node)
 
 
-def _cancel_migration_result(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
+def _cancel_migration_result(s: OperatorsScope, each: Followed, row: Placed) -> Result:
     name = row.vm.name
+    source = each.where
     if row.to and not moves.cancellation_text(row):
-        return f"the migration of {name} was not cancelled: another has begun, or {UNSTORED}"
+        return why_change_is_missing(s, each, f"the migration of {name} was not cancelled: another has begun")
     if row.to:
         return f"the migration of {name} has not ended: {why}" if (why := why_move_hangs(s, row)) else None
     if row.node != source:

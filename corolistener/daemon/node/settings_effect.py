@@ -65,8 +65,8 @@ class SettingsEffect:
         """
         fresh, present = self._validate_settings(text), self._settings()
         for program in sorted(set(fresh.programs_run_as_root()) - set(present.programs_run_as_root())):
-            if not (os.path.isfile(program) and os.access(program, os.X_OK)):
-                raise ConfigError(program, 0, "no program exists at this path, or it is not executable")
+            if why := trust.why_not_executable(program):
+                raise ConfigError(program, 0, why)
         if fresh.vms.uri and not has_libvirt():
             raise ConfigError(*fresh.file_and_line_of("vms.uri"), "vms.uri needs libvirt's Python library, which is missing")
         if fresh.fencing != present.fencing:

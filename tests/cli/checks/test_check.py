@@ -222,6 +222,8 @@ def test_the_device_of_the_cloud_ip() -> None:
 
 def test_the_programs_of_the_service(tmp_path: Path) -> None:
     hook = tmp_path / "hook"
+    [missing] = check._check_service_hooks(found(Settings(service=Service(hook=str(hook)))))
+    assert missing.text == "hook: no program exists at this path"
     hook.touch(0o644)
     assert levels(check._check_service_hooks(found(Settings(service=Service(hook=str(hook)))))) == ["error"]
     hook.chmod(0o755)
@@ -245,6 +247,7 @@ def test_fence_agents(tmp_path: Path) -> None:
     told = [str(each) for each in check._check_agent_settings(found(Settings(str(path), agents=agents)))]
     assert [line.split()[0] for line in told] == ["ok", "ok", "warning", "error", "warning"]
     assert "no such node in the nodelist: elsewhere" in told[2]
+    assert told[3].endswith(f"{bad}: the file is not executable: run chmod +x")
     assert "hunter2" not in " ".join(told)
     path.chmod(0o600)
     assert levels(check._check_agent_settings(found(Settings(str(path), agents=agents)))) == ["ok", "ok", "warning", "error"]

@@ -56,7 +56,7 @@ def test_arm_says_what_it_found(typed: Type, scene: Scene) -> None:
         1,
         [
             "vm   node  found",
-            "db   n3    should run, but its node is absent or its hypervisor does not answer",
+            "db   n3    should run, but its node is absent",
             "web  n1    should run, but does not",
             "new  n2    is new",
             "n3 is absent",
@@ -65,6 +65,12 @@ def test_arm_says_what_it_found(typed: Type, scene: Scene) -> None:
     )
     assert typed("arm")[:2] == (0, dry.out + "armed: all members protect their VMs again\n")
     assert "n3: not armed since `corolistener arm`" in typed("status").out
+
+
+def test_arm_tells_a_silent_hypervisor_from_an_absent_node(typed: Type, scene: Scene) -> None:
+    typed("disarm", "--reason", "libvirt")
+    scene.play("fault hypervisor-stopped n3", "advance 40s")
+    assert "db  n3    should run, but the hypervisor of its node does not report its state\n" in typed("arm", "--dry-run").out
 
 
 def test_members_that_do_not_follow_are_named(typed: Type, scene: Scene) -> None:

@@ -33,10 +33,7 @@ def test_an_agent_is_added_while_a_node_is_away(machine_can: None) -> None:
 
         n3.path(PROGRAM).chmod(0o644)
         said = n2.cli(*add, input=f"{PASSWORD}\n", check=False).stderr
-        assert (
-            said
-            == f"corolistener: n3: {PROGRAM}: no program exists at this path, or it is not executable; nothing was changed\n"
-        )
+        assert said == f"corolistener: n3: {PROGRAM}: the file is not executable: run chmod +x; nothing was changed\n"
         assert not n2.path(SHARED).exists()
         n3.path(PROGRAM).chmod(0o755)
         done = n2.cli(*add, input=f"{PASSWORD}\n")
