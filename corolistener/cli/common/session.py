@@ -103,6 +103,14 @@ def change_corosync_conf(config: str | None, verb: str, args: dict[str, Any]) ->
     return answer
 
 
+def is_conf_agreed(status: Status) -> bool:
+    """Return whether a quorum has a master, and each member has the corosync.conf in force. Then a repetition is needless."""
+    members = [each for each in status["nodes"] if each["member"]]
+    version = status["file"]["version"]
+    differs = any(each["config_version"] != version or "config-differs" in each["why"] for each in members)
+    return status["quorate"] and status["master"] is not None and not differs
+
+
 def _print_vote_warnings(config: str | None, answer: Changed, files: "tuple[Document, Document] | None") -> None:
     """Warn if no vote is to spare, and say what the new number of nodes needs. `files`: the result of
     `_read_conf_before_and_after`."""
@@ -380,4 +388,7 @@ def require_vm(config: str | None, name: str, action: str = "") -> Vm:
         raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {way}")
     near = did_you_mean(name, [each["name"] for each in known["vms"]])
     adoption = f"; {unmanaged.adoption_advice(name)}" if action in ("start", "restart") or not near else ""
-    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{adoption}{near or '; see `corolistener vm list`'}")
+    unlisted = vm_text.unknown_vm_lines(known["unprotected_by_node"], vm_text.node_names(known["nodes"]))
+    doubt = "".join(f"; {line}" for line in unlisted)
+    hint = near or "; see `corolistener vm list`"
+    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{doubt}{adoption}{hint}")

@@ -4,6 +4,7 @@ import argparse
 import base64
 import contextlib
 import getpass
+import hashlib
 import json
 import os
 import shlex
@@ -309,6 +310,9 @@ def _read_token_file(path: Path) -> str:
 
 def _run_push(args: argparse.Namespace) -> int:
     pushed = _read_conf_argument(args.file)
+    if version := _version_if_in_force(args.config, pushed):
+        print(f"nothing to change: version {version} is in force")
+        return 0
     _refuse_qnetd_namesake(args, lambda _: pushed)
     text = base64.b64encode(pushed).decode()
     try:
@@ -316,6 +320,17 @@ def _run_push(args: argparse.Namespace) -> int:
     except RequestRefused as refused:
         named = refused.why.startswith(f"{PUSHED}:") and args.file != "-"
         raise RequestRefused(refused.code, args.file + refused.why.removeprefix(PUSHED) if named else refused.why) from None
+
+
+def _version_if_in_force(config: str | None, pushed: bytes) -> int:
+    """Return the version of `pushed` if all members have this file already, or 0. A local edit is still overwritten."""
+    if pushed != _read_conf_or_empty(Path(session.load_settings(config).cluster.corosync_conf)):
+        return 0
+    with session.open_admin(config) as daemon:
+        status = daemon.status()
+    if status["file"]["sha256"] == hashlib.sha256(pushed).hexdigest() and session.is_conf_agreed(status):
+        return status["file"]["version"]
+    return 0
 
 
 def _run_revert(args: argparse.Namespace) -> int:

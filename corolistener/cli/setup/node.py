@@ -205,18 +205,19 @@ def _run_edit(args: argparse.Namespace) -> int:
     session.print_node_names(args.config, [args.node])
     if args.address:
         new_address.assign_to_node(args.config, node, args.address.split(","))
-    if changes:
-        if _has_values(args.config, node, changes):
-            print("the node has these values already, so only the version of corosync.conf changes", flush=True)
+    if changes and _has_values(args.config, node, changes):
+        print("nothing to change: the node has these values already")
+    elif changes:
         session.change_corosync_conf(args.config, "node-edit", {"id": node, **changes})
     return 0
 
 
 def _has_values(config: str | None, node: int, options: dict[str, Any]) -> bool:
-    """Return whether the node has the values of these options of `node edit`."""
-    with session.open_reader(config) as daemon:
-        entry = next((each for each in daemon.status()["nodes"] if each["id"] == node), None)
-    if entry is None:
+    """Return whether the node has the values of these options of `node edit`, on all members."""
+    with session.open_admin(config) as daemon:
+        status = daemon.status()
+    entry = next((each for each in status["nodes"] if each["id"] == node), None)
+    if entry is None or not session.is_conf_agreed(status):
         return False
     replication = {True: "on", False: "off", None: None}[entry["replication"]]
     return options.items() <= {"name": entry["name"], "priority": entry["priority"], "replication": replication}.items()

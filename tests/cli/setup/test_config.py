@@ -367,11 +367,11 @@ def test_node_add_without_a_key_still_says_how_to_go_on(typed: Type, daemon: Tol
 def test_node_edit_and_remove_by_id_or_name(typed: Type, daemon: Told) -> None:
     daemon.answer = GOOD
     assert typed("node", "edit", "9", "--priority", "0").status == 0
-    assert typed("node", "edit", "n13", "--replication", "on").status == 0
+    assert typed("node", "edit", "n13", "--replication", "off").status == 0
     assert typed("node", "remove", "n9").status == 0
     assert daemon.asked == [
         ("node-edit", {"id": 9, "priority": 0}),
-        ("node-edit", {"id": 13, "replication": "on"}),
+        ("node-edit", {"id": 13, "replication": "off"}),
         ("node-remove", {"id": 9}),
         ("vms", {}),
     ]

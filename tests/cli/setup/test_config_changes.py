@@ -42,6 +42,29 @@ def _pushed(typed: Type, scene: Scene, root: Path, old: bytes = b"totem {", new:
     return typed("config", "push", str(root / "new.conf"))
 
 
+def test_a_repetition_writes_no_version(typed: Type, scene: Scene, root: Path) -> None:
+    disk = scene.teller.w.machines[scene.node.me].disk
+    typed("node", "edit", "n2", "--priority", "7")
+    scene.play("advance 2s")
+    before = disk.text
+    (root / "corosync.conf").write_bytes(before)
+    assert typed("node", "edit", "n2", "--priority", "7") == (0, "nothing to change: the node has these values already\n", "")
+    assert _pushed(typed, scene, root, b"", b"") == (0, "nothing to change: version 2 is in force\n", "")
+    assert disk.text == before
+
+
+def test_the_file_in_force_is_pushed_over_a_local_edit(typed: Type, scene: Scene, root: Path) -> None:
+    (root / "corosync.conf").write_bytes(b"# edited\n" + scene.teller.w.machines[scene.node.me].disk.text)
+    assert "version 2 is in force, stored by 4" in _pushed(typed, scene, root, b"", b"").out
+
+
+def test_a_repetition_is_still_refused_without_quorum(typed: Type, scene: Scene, root: Path) -> None:
+    (root / "corosync.conf").write_bytes(scene.teller.w.machines[scene.node.me].disk.text)
+    scene.play("cut n1", "advance 10s")
+    assert typed("node", "edit", "n2", "--priority", "40").status == 1
+    assert _pushed(typed, scene, root, b"", b"").status == 1
+
+
 def test_a_priority_cannot_break_the_ring_and_is_not_undone(typed: Type, scene: Scene) -> None:
     assert "undone" not in typed("node", "edit", "n2", "--priority", "7").out
     scene.play("kill n4", "advance 5s")

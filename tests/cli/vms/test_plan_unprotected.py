@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from daemon.simulated import Scene, simulated
 
+from cli.checks.test_check import CONF
 from cli.conftest import Type
+from cli.fresh import prepare
 from corolistener.core.vms import inventory
 
 VMS = ("vm create web on n1", "settle", "identity vm-hidden n1 shop", "settle", "vm create shop on n1", "advance 15s")
@@ -68,17 +70,38 @@ def test_the_names_are_bounded_and_the_count_is_not(typed: Type, scene: Scene) -
 
 
 @pytest.mark.parametrize(("fault", "why"), [("kill n1", "absent"), ("fault hypervisor-stopped n1", "unlisted")])
-def test_a_node_that_cannot_list_its_vms_is_not_called_empty(typed: Type, scene: Scene, fault: str, why: str) -> None:
+def test_a_node_that_cannot_list_its_vms_is_not_called_empty(
+    typed: Type, scene: Scene, root: Path, fault: str, why: str
+) -> None:
+    (root / "corosync.conf").write_text(CONF)
     assert typed("drain", "n1").status == 0
     scene.play(fault, "advance 40s")
     (found,) = json.loads(typed("vm", "list", "--node", "n1", "--json").out)["unprotected_by_node"]
     assert found["unknown"] == why
-    for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "status", "why node n1"):
+    for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "vm show mail", "status", "top --once", "why node n1"):
         done = typed(*command.split())
         assert "unmanaged VMs cannot be listed for n1" in done.out + done.err, command
         assert "no VM runs there" not in done.out
+    notes = [each["text"] for each in json.loads(typed("check", "--json").out) if each["level"] == "note"]
+    assert any(text.startswith("unmanaged VMs cannot be listed for n1") for text in notes)
     drained = typed("drain", "n1")
     if why == "absent":
         assert (drained.status, "n1 is no longer a member" in drained.err) == (1, True)
     else:
         assert (drained.status, "unmanaged VMs cannot be listed for n1" in drained.out) == (0, True)
+
+
+def test_a_drill_is_refused_while_such_a_vm_may_run(typed: Type, scene: Scene) -> None:
+    done = typed("drill", "n1", "--dry-run")
+    assert (done.status, "unmanaged VMs would be left on n1: shut them down (shop)" in done.err) == (1, True)
+    scene.play("fault hypervisor-stopped n1", "advance 40s")
+    done = typed("drill", "n1", "--dry-run")
+    assert (done.status, "the VMs of n1 are unknown" in done.err) == (1, True)
+
+
+def test_a_leave_says_that_its_own_vms_are_unknown(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare(root, monkeypatch)
+    with cluster(root, me=1) as scene:
+        assert "cannot be listed" not in typed("leave", "--force", "--dry-run").err
+        scene.play("fault hypervisor-stopped n1", "advance 40s")
+        assert "unmanaged VMs cannot be listed for n1" in typed("leave", "--force", "--dry-run").err
