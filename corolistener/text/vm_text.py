@@ -377,6 +377,8 @@ def gap_cost(found: Gap, names: dict[int, str]) -> str:
 
 
 def gap_remedy(found: Gap, names: dict[int, str]) -> str:
+    if found["why"] == "no-quorum" and found["nodes"]:  # the absent nodes
+        return _fill_in_nodes("bring NODES back first", found, names)
     return _fill_in_nodes(render.GAP_REMEDIES.get(found["why"], "see `corolistener status`"), found, names)
 
 

@@ -188,7 +188,7 @@ class Operator:
 
     def _meet_condition(self, advice: Advice) -> None:
         room = self.room
-        if desk := re.search(r"changes that on n(\d)", advice.clause):
+        if desk := re.search(r"changes that if you run it on n(\d)", advice.clause):
             self.desk = int(desk[1])
         if IF_OFF.search(advice.clause) or "--confirm" in advice.command:
             for host in map(int, re.findall(r"\bn(\d)\b", advice.command)):

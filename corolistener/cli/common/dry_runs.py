@@ -41,7 +41,10 @@ def plan_drain(config: str | None, daemon: Client, node: int) -> Forecast:
 def warn_of_failing_drain(config: str | None, daemon: Client, node: int) -> None:
     """Print which migrations away from this node would fail."""
     with contextlib.suppress(RequestRefused):  # without a quorum, nothing migrates
-        report_refused_migrations(config, daemon, _live_migrations(daemon, node, session.fetch_plan(daemon, drain=node)))
+        planned = session.fetch_plan(daemon, drain=node)
+        for each in planned["owed"]:
+            complain(f"the drain would leave {each['vm']} here: {vm_text.describe_refusals(each['refusals'])}")
+        report_refused_migrations(config, daemon, _live_migrations(daemon, node, planned))
 
 
 def report_refused_migrations(config: str | None, daemon: Client, moves: Sequence[Move]) -> bool:

@@ -52,7 +52,7 @@ HELP = {
     ),
     "vm migrate": Help(
         "The guest keeps running, and pauses for a moment at the end. If the migration fails, the guest runs on where it is. "
-        "VMs that must be together with it migrate too.",
+        "VMs that must be together with it migrate too. Its CD drive becomes empty if the target lacks the image.",
         ("vm migrate web", "vm migrate web --to n2", "vm migrate web --cancel"),
     ),
     "vm relocate": Help(
@@ -136,6 +136,7 @@ HELP = {
         "The guests on the node lose their power, and the protected ones boot on other nodes. --test touches no guest.",
         ("fence --test n2", "fence n2", "fence --confirm n2"),
     ),
+    "settings restart": Help("Guests keep running. The command needs all nodes.", ("settings restart",)),
     "init": Help(
         "No guest is stopped. With --vms, running guests whose disks are on the shared storage or on mirrors become protected.",
         (

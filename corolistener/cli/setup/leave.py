@@ -193,8 +193,12 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
         return why
     planned = session.fetch_plan(daemon, lose=[me])
     if not planned["quorate"]:
+        if absent := [names[each["id"]] for each in status["nodes"] if not each["member"]]:
+            return f"without this node, the others have no quorum: bring {vm_text.join_words(absent)} back first"
         others = [commands.node_argument(node, names) for node in names if node != me]
-        mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
+        mend = (
+            f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else f"see `corolistener plan --lose {word}`"
+        )
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_text.join_words(stay)}: `corolistener plan --lose {word}` says why"

@@ -7,7 +7,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.protocol import commands
-from corolistener.text import vm_text
+from corolistener.text import render, vm_text
 
 
 def add_arguments(parser: Parser) -> None:
@@ -28,10 +28,15 @@ def run(args: argparse.Namespace) -> int:
     name = vm_text.node_name(names, node)
     with session.open_reader(args.config) as daemon:
         if args.dry_run:
-            session.warn_of_panic(daemon.status())
+            status = daemon.status()
+            session.warn_of_panic(status)
             session.warn_of_resets(daemon, [node])
             planned = dry_runs.plan_drain(args.config, daemon, node)
-            print_lines(vm_text.forecast_lines(planned, names, f"if {name} were drained"))
+            condition = f"if {name} were drained"
+            if status["panic"]:
+                print("no VM would move now")
+                condition += " after `corolistener arm`" if render.is_disarmed(status) else " after `corolistener recover`"
+            print_lines(vm_text.forecast_lines(planned, names, condition))
             placed = {each["vm"] for each in planned["placements"]}
             for vm in session.fetch_vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:

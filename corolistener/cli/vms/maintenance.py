@@ -38,6 +38,10 @@ def run(args: argparse.Namespace) -> int:
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
         back = f"; {vm_text.format_count(away)} will return to it" * bool(away)
-        return Seen(f"{name} is in maintenance: it is given no VMs" if on else f"{name} is given VMs again{back}", 0)
+        if on:
+            return Seen(f"{name} is in maintenance: it is given no VMs", 0)
+        if any(each["id"] == node and not each["here"] for each in carriers):
+            return Seen(f"{name} is not a member; once it is back, it is given VMs again{back}", 0)
+        return Seen(f"{name} is given VMs again{back}", 0)
 
     return waiting.poll_daemon_until_done(args, poll_maintenance, "`corolistener status` shows details")

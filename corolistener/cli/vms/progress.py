@@ -65,10 +65,17 @@ class _OneVm:
 
 
 class Starting(_OneVm):
-    """`vm start`."""
+    """`vm start`. `absent`: the nodes that are not members."""
+
+    def __init__(self, before: Vm, names: dict[int, str], absent: set[int]) -> None:
+        super().__init__(before, names)
+        self.absent = absent
 
     def describe_start(self, node: int) -> str:
-        return self._already_running_line(node) or f"{self.name} will start on {vm_text.node_name(self.names, node)}"
+        where = vm_text.node_name(self.names, node)
+        if node in self.absent:
+            return f"{self.name} is marked to run, but its node {where} is not a member"
+        return self._already_running_line(node) or f"{self.name} will start on {where}"
 
     def describe_result(self, daemon: Client, node: int) -> str:
         return self._already_running_line(node) or super().describe_result(daemon, node)

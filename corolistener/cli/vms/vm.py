@@ -192,7 +192,10 @@ def _request_and_wait(args: argparse.Namespace, verb: str, operation: waiting.Op
 
 
 def _run_start(args: argparse.Namespace) -> int:
-    starting = progress.Starting(*_fetch_vm_and_names(args))
+    found, names = _fetch_vm_and_names(args)
+    with session.open_reader(args.config) as daemon:
+        absent = {each["id"] for each in session.fetch_vm_summary(daemon)["nodes"] if not each["here"]}
+    starting = progress.Starting(found, names, absent)
     node = {"node": session.resolve_node(args.config, args.on)} if args.on is not None else {}
     overruled = {key: True for key in ("force", "blank_state") if getattr(args, key)}
     return _request_and_wait(args, "vm-start", starting, overcommit=args.overcommit, **node, **overruled)

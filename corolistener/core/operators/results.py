@@ -281,11 +281,11 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
         return None
     if not presence.is_present(s, row.node):
         owed = inputs.choose_nodes(s, [row]).owed if s.replica.ledger.proof_about(row.node) is not None else ()
-        return (
-            f"{name} does not run: {where} is lost, and no node can take it: {inputs.format_refusals(owed[0].refusals)}"
-            if owed
-            else None
-        )
+        if not owed:
+            return None
+        why = f"{name} does not run: {where} is lost, and no node can take it: {inputs.format_refusals(owed[0].refusals)}"
+        advice = ways.advice_to_end_maintenance(s, row.node)
+        return f"{why}; {advice}" if advice else why
     if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
         return f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, is_up=True)}"
     return _why_given_up_everywhere(s, row)

@@ -73,6 +73,10 @@ def _unknown_vm_refusal(s: OperatorsScope, name: VmName) -> Refusal:
         report = s.group.peers[node].inventory.by_name.get(name)
         if report is not None and report.unmanaged:
             return start_requests.unmanaged_vm_refusal(s, name, node, report)
+    for node in s.group.present:
+        if why := dict(s.group.peers[node].inventory.unprotected_named).get(name):
+            where = presence.node_name(s, node)
+            return Refusal("unknown-vm", f"no managed vm is named {name}: it runs unmanaged on {where} ({why})")
     return Refusal(
         "unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`; {unmanaged.adoption_advice(name)}"
     )

@@ -12,9 +12,9 @@ ANOTHER_NODE = "choose another node, or remove that obstacle"
 
 def advice_without_target(s: OperatorsScope, source: NodeId) -> str:
     """Return the advice for a VM that no node but `source` takes."""
+    if advice := advice_to_end_maintenance(s, source):
+        return advice
     others = [entry.id for entry in s.in_force.nodes if entry.id != source]
-    if closed := [node for node in others if node in s.group.present and _is_in_operators_maintenance(s, node)]:
-        return _end_of_maintenance_advice(s, closed[0])
     if absent := [node for node in others if node not in s.group.present]:
         return f"see `corolistener why node {presence.command_argument(s, absent[0])}`, which is no member"
     return "remove that obstacle on one node"
@@ -25,9 +25,13 @@ def _is_in_operators_maintenance(s: OperatorsScope, node: NodeId) -> bool:
     return found is not None and not found.incarnation
 
 
-def _end_of_maintenance_advice(s: OperatorsScope, node: NodeId) -> str:
-    command = f"corolistener maintenance {presence.command_argument(s, node)} off"
-    return f"run `{command}` when the work on {presence.node_name(s, node)} is done"
+def advice_to_end_maintenance(s: OperatorsScope, source: NodeId) -> str:
+    """Return how to end the maintenance of a host other than `source`, or '' if no such member is in maintenance."""
+    for node in s.group.present:
+        if node != source and s.group.peers[node].hypervisor and _is_in_operators_maintenance(s, node):
+            command = f"corolistener maintenance {presence.command_argument(s, node)} off"
+            return f"run `{command}` when the work on {presence.node_name(s, node)} is done"
+    return ""
 
 
 def describe_frozen_vm(s: OperatorsScope, row: Placed) -> str:

@@ -26,4 +26,5 @@ def advice_for_unmanaged_vm(name: str, why: str, node: str = "") -> str:
     there = f" on {node}" if node else ""
     if is_bound_to_its_node(why):
         return f"move that disk or backing file to the shared storage{there}, or remove it from the VM's definition"
-    return f"`{commands.vm_command('set --manage yes', name)}` changes that{there}"
+    way = f"`{commands.vm_command('set --manage yes', name)}` changes that"
+    return f"{way} if you run it{there}" if node else way

@@ -298,7 +298,7 @@ def _gap_for_verdict(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeI
         case Need.NO_PROOF:
             return _make_gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, found.nodes)
         case _:
-            return _make_gap(Lack.QUORUM)
+            return _make_gap(Lack.QUORUM, (entry.id for entry in s.in_force.nodes if entry.id not in s.group.present))
 
 
 def members_yet_to_check_needs(s: StatusScope) -> frozenset[NodeId]:

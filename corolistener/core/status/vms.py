@@ -18,6 +18,7 @@ from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.operators import ways
 from corolistener.core.placement import closed, holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
@@ -210,7 +211,10 @@ def _advice_for_vm(s: StatusScope, row: Placed, why: str, state: str) -> str:
         return "; ".join(filter(None, (stopped, _advice_about_tied_data(s, row, why))))
     if state == IN_DOUBT:
         return "; ".join(filter(None, (_why_in_doubt(s, row), _advice_about_tied_data(s, row, why))))
-    return _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
+    advice = _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
+    if not advice and why == "no-room":
+        return ways.advice_to_end_maintenance(s, row.node)
+    return advice
 
 
 def _why_in_doubt(s: StatusScope, row: Placed) -> str:

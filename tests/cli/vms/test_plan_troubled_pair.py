@@ -63,7 +63,7 @@ def test_a_share_hangs_for_one(typed: Type, scene: Scene) -> None:
 def test_the_survivor_is_the_last_host(typed: Type, scene: Scene) -> None:
     scene.play("kill n2", "advance 60s")
     planned = typed("plan", "--lose", "n1").out
-    assert "nodes without a tie-breaker needs a quorum device" in planned
+    assert "nothing would be started: bring n2 back first\n" in planned
     assert "no other node takes VMs now" in planned
     assert planned.endswith("if n1 were lost, 0 of 2 VMs would go to other nodes\n"), "with n2 back, they would go"
 
@@ -76,3 +76,41 @@ def test_check_and_status_name_the_same_quorum_on_the_survivor(typed: Type, scen
         status = fetch_diagnosis(daemon.request)
     [finding] = ring.check_quorum(Found(Settings(), None, None, Ring({}, votes), status))
     assert (finding.level, finding.text.split(",")[0]) == ("warning", "quorum needs 1")
+
+
+def test_the_survivor_is_not_advised_to_give_votes_to_the_dead_host(typed: Type, scene: Scene) -> None:
+    scene.play("kill n2", "advance 60s")
+    assert typed("leave", "--dry-run").err.endswith("the others have no quorum: bring n2 back first\n")
+
+
+def test_the_survivor_is_in_maintenance(typed: Type, scene: Scene) -> None:
+    typed("maintenance", "n1", "on")
+    scene.play("kill n2", "advance 60s")
+    remedy = "run `corolistener maintenance n1 off`"
+    for command in (("status",), ("vm", "list"), ("why", "vm", "web")):
+        assert remedy in typed(*command).out, command
+    started = typed("vm", "start", "web")
+    assert started.out.startswith("web is marked to run, but its node n2 is not a member\n")
+    assert remedy in started.err
+    typed("maintenance", "n1", "off")
+    scene.play("advance 10s")
+    assert "web is running on n1" in typed("why", "vm", "web").out
+
+
+def test_a_maintenance_ends_while_its_node_is_dead(typed: Type, scene: Scene) -> None:
+    typed("maintenance", "n2", "on")
+    scene.play("kill n2", "advance 60s")
+    assert typed("maintenance", "n2", "off").out == "n2 is not a member; once it is back, it is given VMs again\n"
+
+
+def test_a_disarmed_pair_promises_no_drain(typed: Type, scene: Scene) -> None:
+    scene.play("disarm n1 new switch", "advance 3s")
+    planned = typed("drain", "n2", "--dry-run").out
+    assert planned.startswith("no VM would move now\n")
+    assert planned.endswith("if n2 were drained after `corolistener arm`, 1 of 1 VM would go to other nodes\n")
+
+
+def test_a_host_without_libvirt_promises_no_migration_before_it_leaves(typed: Type, scene: Scene) -> None:
+    scene.play("fault hypervisor-stopped n1", "advance 10s")
+    warned = typed("leave", "--dry-run").err
+    assert "the drain would leave db here: it cannot be migrated: libvirt on n1 does not answer" in warned

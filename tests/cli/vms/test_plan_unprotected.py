@@ -39,6 +39,7 @@ def test_each_verdict_names_the_vm_and_keeps_its_exit_status(typed: Type, root: 
         shown = typed("vm", "show", "shop")
         assert (shown.status, "shop is not managed; runs on n1: the settings say so" in shown.err) == (1, True)
         assert "use `virsh shutdown shop` on n1" in typed("vm", "stop", "shop").err
+        assert "it runs unmanaged on n1" in typed("vm", "forget", "shop").err
         for command in ("vm list", "vm list --node n1"):
             assert typed(*command.split()).out.splitlines()[-1].split()[:3] == ["shop", "n1", "unmanaged"]
         for command in ("plan --lose n1", "plan --any 1", "vm list --node n1"):
@@ -47,6 +48,16 @@ def test_each_verdict_names_the_vm_and_keeps_its_exit_status(typed: Type, root: 
         assert (drained.status, "n1 is in maintenance, but shop still runs there" in drained.out) == (0, True)
         assert "1 VM there, 1 of them unmanaged" in typed("status").out
         assert "0 of 1 VM would go" in typed("drain", "n1", "--dry-run").out
+
+
+def test_a_dead_node_that_only_votes_has_no_unknown_vms(typed: Type, root: Path) -> None:
+    with simulated(str(root / "run"), "nodes 3", "vms boots=never", "boot", "settle") as scene:
+        scene.call(scene.teller.vm_world.blind.add, 3)
+        scene.play("kill n3", "advance 10s", "power n3", "advance 20s", "kill n3", "advance 20s")
+        for command in ("status", "vm list", "why node n3", "plan --lose n3"):
+            done = typed(*command.split())
+            assert "unmanaged" not in done.out + done.err, command
+        assert "bring n3 back first" in typed("plan", "--lose", "n2").out
 
 
 def test_a_member_that_names_no_vms_still_has_them_counted(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
