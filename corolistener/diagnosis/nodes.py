@@ -58,6 +58,12 @@ def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{name} {why_text.too_old(level)}", remedy, node["id"])
 
 
+def _daemonless_nodes(answers: Answers, besides: int) -> list[int]:
+    """Return the nodes that are held, or are in corosync's ring without a working daemon."""
+    others = (each for each in answers["nodes"] if each["id"] != besides and not each["member"])
+    return [each["id"] for each in others if each.get("held") or each["status"] == "joined"]
+
+
 @rule("proof-missing", ERROR)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven_debts(answers):
@@ -75,8 +81,8 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         remedy = f"bring {names(node)} or its network back; only {why_text.fence_confirm_advice(node, names.by_id)}"
         if render.is_waiting(answers):
             remedy = render.wait_advice(answers)
-        elif not answers["ledger"]["open"] and (held := hold_text.held_nodes(answers)):
-            remedy = f"bring {names(node)} back, or repair the daemon on {names.join(held)}: too few work to store a proof"
+        elif not answers["ledger"]["open"] and (broken := _daemonless_nodes(answers, besides=node)):
+            remedy = f"bring {names(node)} back, or repair the daemon on {names.join(broken)}: too few work to store a proof"
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 

@@ -16,6 +16,7 @@ ONCE_WRONG = [
     "third-mirrored: n2 daemon-dies, +n3 drained, n1 shuts-down",
     "three: n1 drained, n1 daemon-dies, n2 dies",
     "pair-mirrored: n1 disk-fails, n2 daemon-dies, n2 dies",
+    "third-mirrored: n1 dies, +n3 daemon-dies",
 ]
 DISK = "/var/lib/libvirt/images/db.qcow2"
 

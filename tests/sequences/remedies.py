@@ -173,6 +173,8 @@ class Operator:
             instead = [each for each in advice_in(refusal) if STARTS.match(each.command) and each not in (advice, *earlier)]
             if printed.status == EX_NOT_YET and hold_text.REPAIR in printed.text:
                 raise AwaitsRepair
+            if command.startswith("fence ") and refusal.endswith(" is back"):
+                break  # the host was reset, and has joined before its proof was due
             if "add --yes" in refusal and "--yes" not in command:
                 command += " --yes"
             elif "choose another node" in refusal and "NODE" in command and len(targets) > 1:
