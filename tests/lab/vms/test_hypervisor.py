@@ -189,15 +189,22 @@ def test_a_loss_of_power_takes_the_vms_along(pair):
 
 
 def test_the_witness_catches_a_vm_that_runs_twice(pair):
+    """Each guest also writes alone for a while. If their clocks tick together, one hides all of the other's writes."""
+    one, two = both(pair)
     with pair.vm_witness() as witness:
-        for each in both(pair):
+        for each in (one, two):
             each.define("web", domain_xml("web", unlocked=UNLOCKED))
-        for each in both(pair):
-            each.virsh("start", "web")
+        one.virsh("start", "web")
+        counting(pair)
+        one.virsh("suspend", "web")
+        two.virsh("start", "web")
+        wait_for(lambda: witness.starts("web") == 2, "the witness saw the second boot")
+        one.virsh("resume", "web")
         wait_for(lambda: sorted(witness.running_on("web")) == ["n1", "n2"], "web runs twice")
+        two.virsh("suspend", "web")
         wait_for(lambda: any("counted back" in line for line in witness.twice()), "the disk tells, too")
         assert witness.writers("web") == []
-    with pytest.raises(AssertionError, match="twice: web running on n1"):
+    with pytest.raises(AssertionError, match="twice: web running on n2 .*; web running on n1"):
         witness.assert_never_twice()
 
 
