@@ -28,4 +28,8 @@ from corolistener.cli import main  # noqa: E402
 status = main()
 if detached := sys.modules.get("corolistener.host.threads"):
     detached.skip_thread_cleanup_at_exit(status)
+
+import gc  # noqa: E402 - `-l` has exited before
+
+gc.freeze()  # otherwise the exit searches all modules for garbage, which takes a sixth of a short command's time
 sys.exit(status)

@@ -1,13 +1,16 @@
-"""What `corolistener -l` may import, because imports are most of its cost."""
+"""What commands may import, because imports are most of their cost."""
 
 import json
 import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from daemon.serving import Told, serving
+from daemon.simulated import simulated
 
 import corolistener
+from corolistener.settings import last_good, schema
 
 HEAVY = {
     "argparse",
@@ -142,3 +145,31 @@ def test_status_and_check_import_no_more_rooms_than_they_need() -> None:
 
     assert "corolistener.core.protocol.messages" not in modules_of("corolistener.cli.status", "corolistener.text.tolerance")
     assert not {"corolistener.core.questions", "corolistener.core.vms.scope"} & modules_of("corolistener.cli.checks.check")
+
+
+SCHEMA = {"corolistener.settings.schema", "asyncio", "tomllib"}
+MODEL = {"corolistener.core.model.vm", "hashlib", "msgspec"}
+
+
+@pytest.mark.parametrize(
+    ("command", "needless"),
+    [
+        ("vm list", SCHEMA | MODEL),
+        ("plan --lose n1", SCHEMA | MODEL),
+        ("vm start web", SCHEMA | MODEL),
+        ("vm migrate web --no-wait", SCHEMA | MODEL),
+        ("drain n1 --no-wait", SCHEMA | MODEL),
+        ("plan --any 1", SCHEMA),
+        ("status", SCHEMA),
+    ],
+)
+def test_commands_that_only_ask_the_daemon_skip_the_schema(tmp_path: Path, command: str, needless: set[str]) -> None:
+    """The daemon has accepted the settings. These imports would more than double the processor time of the command."""
+    path = tmp_path / "corolistener.toml"
+    path.write_text(f'[paths]\nrun = "{tmp_path}/run"\nstate = "{tmp_path}/state"\n')
+    last_good.save(schema.load(str(path)), str(path))
+    story = ("nodes 3", "vms boots=never watchdog=off agents memory=16G", "boot", "settle", "vm create web on n1", "settle")
+    with simulated(str(tmp_path / "run"), *story):
+        status, modules, _ = imported("--config", str(path), *command.split())
+    assert status == 0
+    assert not modules & needless

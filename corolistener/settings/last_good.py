@@ -6,20 +6,16 @@ extracted; otherwise the defaults are used.
 """
 
 import os
-import re
 import tempfile
 from pathlib import Path
 
 import msgspec
 
 from corolistener.errors import ConfigError
-from corolistener.host import text_files, trust
+from corolistener.host import trust
 from corolistener.settings import schema as settings_module
-from corolistener.settings.schema import PATH, Paths, Settings
-
-NAME = "last-good-settings.json"
-SAID = re.compile(r"^[ \t]*+(state|run)\s*+=\s*+[\"'](/[^\"'\n]+)[\"']?", re.MULTILINE)
-MOST = 1 << 20
+from corolistener.settings.saved import NAME, PATH, extract_directories, read_copies
+from corolistener.settings.schema import Paths, Settings
 
 
 def save(settings: Settings, path: str | None) -> None:
@@ -66,7 +62,7 @@ def guess_run_directory(path: str | None) -> str | None:
     """
     kept = _load_saved_settings(path)
     usual = Paths().run if path in (None, PATH) else None
-    return kept.paths.run if kept is not None else _extract_directories(path).get("run", usual)
+    return kept.paths.run if kept is not None else extract_directories(path).get("run", usual)
 
 
 def run_directory(path: str | None) -> str:
@@ -74,30 +70,15 @@ def run_directory(path: str | None) -> str:
     try:
         return load(path)[0].paths.run
     except ConfigError:
-        return _extract_directories(path).get("run", Paths().run)
+        return extract_directories(path).get("run", Paths().run)
 
 
 def _load_saved_settings(path: str | None) -> Settings | None:
-    for directory in dict.fromkeys((_extract_directories(path).get("state", Paths().state), Paths().state)):
-        file = Path(directory, NAME)
+    for content in read_copies(path):
         try:
-            found = file.lstat()
-            if found.st_uid != os.geteuid() or found.st_mode & 0o022:
-                continue
-            said = msgspec.json.decode(file.read_bytes(), type=dict[str, msgspec.Raw])
+            said = msgspec.json.decode(content, type=dict[str, msgspec.Raw])
             if msgspec.json.decode(said["from"], type=str) == (path or PATH):
                 return msgspec.json.decode(said["settings"], type=Settings)
-        except (OSError, KeyError, ValueError, RecursionError):
+        except (KeyError, ValueError, RecursionError):
             continue
     return None
-
-
-def _extract_directories(path: str | None) -> dict[str, str]:
-    """Extract the state and run directories from a settings file, even if the file is invalid."""
-    try:
-        if not Path(path or PATH).is_file():  # opening a named pipe would hang
-            return {}
-        with open(path or PATH, "rb") as file:
-            return dict(SAID.findall(text_files.decode(file.read(MOST), file.name, "replace")))
-    except OSError:
-        return {}

@@ -30,11 +30,12 @@ from corolistener.core.model.config import (
     XapiConfig,
 )
 from corolistener.core.model.mirrors import DIRECTORY
+from corolistener.effects.peer.settings_files import shared_settings_path
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
 from corolistener.host import trust
+from corolistener.settings import saved, vmmgr
 from corolistener.settings import types as kinds
-from corolistener.settings import vmmgr
 from corolistener.settings.consistency import ConsistentReading
 from corolistener.settings.file_reading import FileReading
 from corolistener.settings.notify import Notify
@@ -44,8 +45,7 @@ from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME,
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
-PATH = "/etc/corolistener/corolistener.toml"
-"""The path of the default settings file. This file is optional."""
+PATH = saved.PATH
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
 VOLUME_GROUP = re.compile(r"/dev/(?!(?:mapper|disk|shm)$)[A-Za-z0-9+_.][A-Za-z0-9+_.-]*")
 
@@ -132,7 +132,7 @@ class Locks:
 class Paths:
     """[paths]: the state directory, the run directory and the log file. If `log` is None, `Settings.log` picks a default."""
 
-    state: Annotated[str, kinds.PATH, RESTART | LOCAL] = "/var/lib/corolistener"
+    state: Annotated[str, kinds.PATH, RESTART | LOCAL] = saved.STATE_DIRECTORY
     run: Annotated[str, kinds.RUN_DIRECTORY, RESTART | LOCAL] = RUN_DIRECTORY
     log: Annotated[str | None, kinds.PATH, RESTART | LOCAL] = None
 
@@ -336,6 +336,8 @@ class Settings:
     warnings: tuple[Remark, ...] = field(default=(), compare=False)
     lines: Mapping[str, int] = field(default_factory=dict, compare=False)
     shared: Inherited = field(default=Inherited(), compare=False)
+    stamps: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """The files that were read, by path (`saved.stamp_files`)."""
 
     def own_agents(self) -> tuple[Agent, ...]:
         """Return the fence agents of the node's own file."""
@@ -532,7 +534,11 @@ def load_with_diagnostics(path: str | None = None, offered: bytes | None = None,
 
 
 class _Reading(ConsistentReading):
-    """Adds VMmanager's settings, and the cloud IP with its mask."""
+    """Adds VMmanager's settings, the cloud IP with its mask, and the stamps of all files."""
+
+    def __init__(self, path: str, known: Known) -> None:
+        super().__init__(path, known)
+        self.stamps = saved.stamp_files(path, str(shared_settings_path(Path(path))))
 
     def read_vmmgr(self) -> None:
         """Read the cloud IP settings from VMmanager's file if the TOML file does not set them."""
@@ -541,6 +547,7 @@ class _Reading(ConsistentReading):
         if said and not Path(path).exists():
             self.add_error(said.line, f"vmmgr.conf: there is no file {path}")
         try:
+            self.stamps |= vmmgr.stamp_files(path)
             found = vmmgr.read_settings(path, tuple(VMMGR_NAMES))
         except ConfigError as error:
             self.problems.append(error)
@@ -587,6 +594,7 @@ class _Reading(ConsistentReading):
             warnings=tuple(self.warnings),
             lines=self.line_numbers_by_key(),
             shared=inherited,
+            stamps=self.stamps,
             **tables,
         )
 

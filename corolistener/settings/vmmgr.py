@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from corolistener.errors import ConfigError
 from corolistener.host import text_files, trust
+from corolistener.settings import saved
 
 MOST = 1 << 20
 """Maximum size of one file in bytes."""
@@ -45,6 +46,12 @@ def read_settings(path: str, names: tuple[str, ...]) -> dict[str, Given]:
             if line := re.match(rf"(?s:.*)^[^\S\n]*+(?i:{name}){AFTER_NAME}(.*)", text, re.MULTILINE):
                 found[name] = Given(_strip_comment_and_quotes(line[1]), str(source), text.count("\n", 0, line.end()) + 1)
     return found
+
+
+def stamp_files(path: str) -> dict[str, str]:
+    """Return the stamps of the file, of its drop-ins and of their directory. Raises ConfigError."""
+    stamps = saved.stamp_files(path, path + ".d")
+    return stamps | saved.stamp_files(*map(str, _list_drop_in_files(Path(path + ".d"))))
 
 
 def _strip_comment_and_quotes(text: str) -> str:

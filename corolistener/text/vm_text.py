@@ -20,7 +20,7 @@ from corolistener.answers.vms import (
     Vm,
     VmList,
 )
-from corolistener.core.model.preferences import FAILURES_MOST
+from corolistener.core.model.preference_limits import FAILURES_MOST
 from corolistener.core.placement.obstacles import format_refusal_tuples
 from corolistener.core.protocol import commands
 from corolistener.text import failover_time, hold_text, render

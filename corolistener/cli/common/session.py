@@ -1,5 +1,8 @@
 """Gives the subcommands access to the settings and to the daemon. If the cluster is in panic mode, `request` prints a warning
-on stderr."""
+on stderr.
+
+Only the functions that load the settings import their schema, because that import takes longer than most commands.
+"""
 
 import contextlib
 import os
@@ -16,8 +19,7 @@ from corolistener.client import Client, ClientError, connect_admin, connect_to_r
 from corolistener.core.model.closed import REMEDIES, WORDS
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import ConfigError, RequestRefused
-from corolistener.settings import last_good, schema, words
-from corolistener.settings.schema import Settings
+from corolistener.settings import saved, words
 from corolistener.text import hold_text, render, vm_text
 from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
@@ -25,6 +27,7 @@ from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 if TYPE_CHECKING:
     from corolistener.coroconf.facts import Facts
     from corolistener.coroconf.tree import Document
+    from corolistener.settings.schema import Settings
 
 VIRSH_VERBS = {"stop": "shutdown", "restart": "reboot"}
 """What takes the place of a subcommand of `vm` for an unmanaged VM."""
@@ -35,11 +38,13 @@ NUMBERED = re.compile(rf"n(?:ode)?[ -]?([0-9]{{1,{DIGITS_MOST}}})", re.IGNORECAS
 """Matches a node id such as `n4` or `node 4`. Commands print this form for a node that has no name."""
 
 
-def load_settings(config: str | None) -> Settings:
+def load_settings(config: str | None) -> "Settings":
     """Load the settings. If the settings file is unusable, print a warning and fall back to the last good settings.
 
     Raises ConfigError if the fallback is not available either.
     """
+    from corolistener.settings import last_good, schema
+
     try:
         return schema.load(config)
     except ConfigError as error:
@@ -50,6 +55,8 @@ def load_settings(config: str | None) -> Settings:
 
 def run_directory(config: str | None) -> str:
     """Return the directory of the daemon's sockets, also for a user who may not read the settings. Raises ConfigError."""
+    from corolistener.settings import last_good, schema
+
     try:
         return schema.load(config).paths.run
     except ConfigError:
@@ -144,6 +151,7 @@ def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Docu
     """
     from corolistener.coroconf.tree import parse
     from corolistener.host.corosync_conf import Versions
+    from corolistener.settings import schema
 
     try:
         versions = Versions(schema.load(config).cluster.corosync_conf)
@@ -156,11 +164,16 @@ def _read_conf_before_and_after(config: str | None, version: int) -> "tuple[Docu
 
 
 def _connect_to_daemon(config: str | None, open_session: Callable[[str], Client]) -> Client:
-    """Open a session with the daemon.
+    """Open a session with the daemon. Settings that the daemon has accepted are not validated again.
 
     If the settings file is unusable, the daemon keeps running with the last good settings. In that case, this function looks
     for the socket in the run directory that those settings specify.
     """
+    if directory := saved.run_directory_if_unchanged(config):
+        return open_session(directory)
+
+    from corolistener.settings import last_good, schema
+
     try:
         return open_session(schema.load(config).paths.run)
     except ConfigError as error:

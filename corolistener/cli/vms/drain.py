@@ -2,7 +2,7 @@
 
 import argparse
 
-from corolistener.cli.common import dry_runs, session, waiting
+from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
@@ -28,6 +28,8 @@ def run(args: argparse.Namespace) -> int:
     name = vm_text.node_name(names, node)
     with session.open_reader(args.config) as daemon:
         if args.dry_run:
+            from corolistener.cli.common import dry_runs  # it imports asyncio and the schema of the settings
+
             status = daemon.status()
             session.warn_of_panic(status)
             session.warn_of_resets(daemon, [node])

@@ -12,7 +12,7 @@ from corolistener.cli.common.parser import Parser, complain, forbid_combination,
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.client import Client
-from corolistener.core.model.preferences import SCORE_MOST
+from corolistener.core.model.preference_limits import SCORE_MOST
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, means_no_value
@@ -192,9 +192,12 @@ def _request_and_wait(args: argparse.Namespace, verb: str, operation: waiting.Op
 
 
 def _run_start(args: argparse.Namespace) -> int:
-    found, names = _fetch_vm_and_names(args)
+    found = session.require_vm(args.config, args.name, args.action)
     with session.open_reader(args.config) as daemon:
-        absent = {each["id"] for each in session.fetch_vm_summary(daemon)["nodes"] if not each["here"]}
+        nodes = daemon.status()["nodes"]
+    names = vm_text.node_names(nodes)
+    members = {each["id"] for each in nodes if each["member"]}
+    absent = {*names, found["node"]} - members  # the VM's node may have been removed from the nodelist
     starting = progress.Starting(found, names, absent)
     node = {"node": session.resolve_node(args.config, args.on)} if args.on is not None else {}
     overruled = {key: True for key in ("force", "blank_state") if getattr(args, key)}

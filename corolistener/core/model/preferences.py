@@ -8,11 +8,6 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Prefer, VmLater
 from corolistener.ids import NodeId
 
-SCORE_MOST, NODES_MOST = 1000, 64
-"""The highest score of a node, and the number of nodes that one VM may prefer."""
-FAILURES_MOST = 3
-"""After this number of failed automatic moves in a row, a VM stays where it is until an operator acts."""
-
 
 class Preferences(NamedTuple):
     """`scores`: the higher, the better; any other node has 0. `failback`: a running VM moves to a better node."""

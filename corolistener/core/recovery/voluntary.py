@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import preferences
-from corolistener.core.model.preferences import FAILURES_MOST
+from corolistener.core.model.preference_limits import FAILURES_MOST
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
 from corolistener.core.placement import balance, choices, inputs, storage

@@ -22,7 +22,7 @@ from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.threads import run_in_thread
-from corolistener.settings import schema, shared
+from corolistener.settings import saved, schema, shared
 from corolistener.settings.schema import Settings
 from corolistener.settings.shared_store import SharedStore
 
@@ -50,12 +50,13 @@ class SettingsEffect:
                 return Outcome(Result.DONE)
             fresh = await run_in_thread(partial(self._validate_settings, text))
             aside = await run_in_thread(partial(self.store.install, text))
+            installed = await run_in_thread(partial(saved.stamp_files, fresh.shared.path))
         except ConfigError as error:
             raise EffectError("settings", str(error)) from None
         except OSError as error:
             raise EffectError("settings", files.describe_error(error, self.store.path)) from None
         assert self.apply is not None
-        await self.apply(fresh)
+        await self.apply(replace(fresh, stamps={**fresh.stamps, **installed}))
         return Outcome(Result.DONE, facts=(("kept", str(aside)),) if aside else ())
 
     def validate_and_stage(self, text: bytes) -> None:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
-from corolistener.core.model.preferences import NODES_MOST, SCORE_MOST
+from corolistener.core.model.preference_limits import NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.belongings.kinds import Kind, Place, belonging_places
 from corolistener.effects.vm.needs import console_addresses, required_cpu, required_resources

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 
 from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText
-from corolistener.core.model.preferences import NODES_MOST, SCORE_MOST
+from corolistener.core.model.preference_limits import NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.core.protocol.requests import (
     Policy,
