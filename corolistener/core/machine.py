@@ -325,8 +325,8 @@ class Core(Questions):
                 s.local_file.record_running_version(
                     0 if cluster_identity.describe_mismatch(s) else event.version
                 )  # another cluster's version means nothing
-            case WatchdogArmed(timeout_ms, fresh, isolated):
-                device.record_timeout(s, timeout_ms, fresh)
+            case WatchdogArmed(timeout_ms, fresh, isolated, feeds_slowly):
+                device.record_timeout(s, timeout_ms, fresh, feeds_slowly)
                 stages.continue_isolation(s, isolated)
             case Linked(nodes):
                 s.fencing.record_linked_nodes(nodes)
@@ -370,7 +370,7 @@ class Core(Questions):
         (core/broken; safety rule 10).
         """
         s = self.state
-        least = abandonment.shortest_proof_timeout_ms(s)
+        least = abandonment.memory_kept_ms(s)
         closed = s.mode is Mode.LEFT or s.watchdog.closed
         stopping_until = service_limits.may_be_stopping_until(s)
         s.mode = Mode.BROKEN

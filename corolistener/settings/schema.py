@@ -478,6 +478,7 @@ class Settings:
             margin_ms=given.margin_ms,
             start_grace_ms=int(given.start_grace_s * 1000),
             slave_delay_ms=int(given.slave_delay_s * 1000),
+            detection_ms=token_ms + consensus_ms,
         )
 
 

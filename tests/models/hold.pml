@@ -11,6 +11,7 @@
 // holds:
 // holds: -DOLDER_STALLS -DFIXED_VOTES      an older master may miss a ring too
 // holds: -DQUORATE -DFIXED_VOTES           the next variant is wrong only because votes change
+// fails: -DSHORT -DFIXED_VOTES             the master waits less than the lease and the watchdog's timeout
 // fails: -DQUORATE                         a node holds while corosync is quorate
 // fails: -DBESIDE_OLDER -DFIXED_VOTES      a node holds beside an older master
 // fails: -DRESUMES -DFIXED_VOTES           a lapsed hold resumes
@@ -22,7 +23,11 @@
 
 #define LEASE 2
 #define WATCHDOG 1
-#define TIMEOUT (LEASE + WATCHDOG)
+#ifdef SHORT
+#define TIMEOUT (LEASE + WATCHDOG - 1)
+#else
+#define TIMEOUT (LEASE + WATCHDOG)      /* without a grace, which overlaps the watchdog's timeout */
+#endif
 #define HOLDER 0
 #define OTHER 1
 #define MASTER 2
@@ -55,7 +60,7 @@ byte together = ALL;        /* the ring of several nodes, or 0 */
 
 /* The holder. Times are in ticks. */
 byte left = LEASE;          /* of its lease or hold */
-byte runs = TIMEOUT;        /* until its reset */
+byte runs = LEASE + WATCHDOG;   /* until its reset */
 byte beat;                  /* what its last beat would leave of a hold */
 byte heard[3] = NONE;       /* `Listening.unconfirmed` of that beat */
 

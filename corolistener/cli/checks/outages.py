@@ -1,12 +1,15 @@
 """States which outages the VMs survive, and how long the failover of a dead node takes (docs/reference/fencing.md#timers)."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from corolistener.answers.vms import Endurance
 from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds, offers
+from corolistener.core.model import overlap
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
+from corolistener.effects.fencing.watchdog_device import would_use_ipmi
 from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.effects.vm.storages import POOL, lock_lifetimes_ms, storages_without_locks
 from corolistener.host.nfs.mounts import are_isolatable_on_one_server, is_isolatable
@@ -16,7 +19,7 @@ from corolistener.text.failover_time import describe_restart_time, format_second
 TOPIC = "outage"
 SHORT_MS = 10_000
 GAIN = (
-    "with isolation, the VMs of a dead node restart after about 20 s, and no outage of the switch resets a node, if the NFS"
+    "with isolation, the VMs of a dead node restart after about 19 s, and no outage of the switch resets a node, if the NFS"
     " server suits it (FreeBSD and TrueNAS CORE do not):"
     f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
 )
@@ -40,10 +43,12 @@ PAIR = (
 
 def endurance_findings(found: Found, timing: Timing) -> Iterator[Finding]:
     """Report the figures of the running cluster, or else those that follow from this node's settings."""
-    two_node = found.facts is not None and found.facts.two_node and len(found.facts.nodes) == 2
+    pair = found.facts is not None and len(found.facts.nodes) == 2
+    two_node = pair and found.facts is not None and found.facts.two_node
+    qnetd = found.facts is not None and found.facts.qdevice and not found.facts.arbiter
     told = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
     slow = found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow"
-    figures = told or predict_endurance(found.settings, timing, two_node, able=not slow)
+    figures = told or predict_endurance(found.settings, timing, two_node, able=not slow, qnetd=qnetd, pair=pair)
     for text in describe_endurance(figures, found.settings):
         yield Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)")
     if figures["network_ms"] is not None and not figures["agents"]:
@@ -83,13 +88,20 @@ def _isolation_suitability(vms: Vms) -> Iterator[bool]:
     return (vms.is_mirror_storage(each) or is_isolatable(each) for each in vms.shared_storage)
 
 
+def predict_announcement(settings: Settings, timing: Timing, watchdog_ms: int) -> Known:
+    """Return the timeouts that a daemon would announce on this machine."""
+    later = () if would_use_ipmi(settings.fencing.watchdog_device, settings.fencing.watchdog_module) else (overlap.FIELD,)
+    return Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=later)
+
+
 def predict_endurance(
-    settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False
+    settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False, pair: bool = False
 ) -> Endurance:
     """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off.
 
     `able`: False if something is known to prevent an isolation.
     `qnetd`: True if corosync-qnetd breaks ties. The nodes then keep the usual timeout.
+    `pair`: True if the cluster has two nodes, so that the survivor is a half.
     """
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
@@ -99,14 +111,16 @@ def predict_endurance(
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
     without_locks = storages_without_locks(hypervisor_kind_of(settings.vms.uri), storages, {}, settings.vms.has_mirrors())
+    known = predict_announcement(settings, timing, watchdog_ms)
     means = endurance.Means(
         timing,
-        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.build_offer_fields(isolates, ())),
+        replace(known, later=(*offers.build_offer_fields(isolates, ()), *known.later)),
         kinds.valid_proof_kinds(VmConfig(proofs=fencing.proofs), weak=""),
         exclusive=not two_node,
         agent=bool(settings.agents) and ProofKind.AGENT in fencing.proofs,
         locks=not storages or not without_locks.issuperset(storages),
         heartbeat=settings.disk.device is not None,
+        half=pair,
     )
     lock_ms = max((ms for _, ms in lock_lifetimes_ms(hypervisor_kind_of(settings.vms.uri), storages, {})), default=0)
     reports = fast and are_isolatable_on_one_server([settings.disk.device or "", *storages])

@@ -10,6 +10,8 @@ from pathlib import Path
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
 from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s
+from corolistener.core.fencing import kinds
+from corolistener.core.model import overlap
 from corolistener.core.protocol import commands
 from corolistener.coroconf import restart
 from corolistener.coroconf.validate_totem import crypto
@@ -177,8 +179,14 @@ def check_lease_times(found: Found) -> Iterator[Finding]:
     text = f"a lost master stops the service within {timing.holder_deadline_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
     watchdog_ms = outages.effective_watchdog_ms(found)
-    deadline = timing.holder_deadline_ms + watchdog_ms + fencing.margin_ms
-    terms = f"that + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
+    known = outages.predict_announcement(settings, timing, watchdog_ms)
+    deadline = kinds.deadline_ms(known, timing)
+    if overlap.stopped_after_lease_ms(known) == watchdog_ms:
+        terms = f"lease {timing.lease_ms} + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
+    elif overlap.FIELD in known.later:
+        terms = f"that + margin {fencing.margin_ms}"
+    else:
+        terms = f"that + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
     if (xapi := settings.xapi_config()) is None or not xapi.patient:
         yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:

@@ -39,7 +39,7 @@ from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id, parse_cluster
 from corolistener.coroconf.facts import QNETD_PORT, Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import first_file
-from corolistener.coroconf.rewrite import DEVICE_SYNC_MS, with_device
+from corolistener.coroconf.rewrite import ARBITER_SYNC_MS, DEVICE_SYNC_MS, with_device
 from corolistener.coroconf.tree import parse
 from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.isolation.ability import CALL_S
@@ -55,6 +55,7 @@ from corolistener.host.storage_routes import shares_link_with_ring
 from corolistener.settings import editing
 from corolistener.settings.schema import Settings, Vms, load_with_diagnostics, shipped_file_path
 from corolistener.settings.words import NONE
+from corolistener.text.failover_time import describe_restart_time
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
 ISOLATION = ("fencing", "isolation_watchdog_ms")
@@ -171,8 +172,9 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
     fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
     settings = replace(settings, fencing=fencing)
     has_qnetd = facts.qdevice and not facts.arbiter
-    timing = settings.derive_timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if has_qnetd else 0)
-    figures = outages.predict_endurance(settings, timing, able=not wanted.slow, qnetd=has_qnetd)
+    consensus_ms = token_ms * CONSENSUS_PERCENT // 100
+    timing = settings.derive_timing(token_ms, consensus_ms, DEVICE_SYNC_MS if has_qnetd else 0)
+    figures = outages.predict_endurance(settings, timing, able=not wanted.slow, qnetd=has_qnetd, pair=has_qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
     if short_ms is not None and short_ms < timeout_ms and not has_qnetd:
@@ -180,6 +182,10 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
     lines = [*soft, use, *(f"  {it}" for it in outages.describe_endurance(figures, settings))]
+    if settings.disk.device is not None and settings.disk.arbiter and not has_qnetd:
+        with_arbiter = settings.derive_timing(token_ms, consensus_ms, ARBITER_SYNC_MS)
+        of_pair = outages.predict_endurance(settings, with_arbiter, able=not wanted.slow, pair=True)
+        lines.append(f"  with two nodes, or any even number, they fail over {describe_restart_time(of_pair)}")
     if wanted.slow:
         lines.append(f"  these are the times without isolation, because {wanted.slow}")
     return lines

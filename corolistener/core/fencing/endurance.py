@@ -7,9 +7,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from corolistener.answers.vms import Endurance
-from corolistener.core.fencing import evidence, offers
+from corolistener.core.fencing import evidence, kinds, offers
+from corolistener.core.model import overlap
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing
 from corolistener.core.model.rows import Known
+from corolistener.ids import Instant
 
 WITH_AGENT_MS = 600_000
 """How long a node keeps its image locks if the others can switch it off. They need its help only if the fence agent fails."""
@@ -27,6 +29,7 @@ class Means:
     - `agent`: True if every other node can switch the node off.
     - `locks`: True if a suspended VM may hold an image lock that other nodes would wait for.
     - `heartbeat`: True if the cluster has a heartbeat disk.
+    - `half`: True if the other nodes need the proof to go on alone.
     """
 
     timing: Timing
@@ -36,22 +39,39 @@ class Means:
     agent: bool = False
     locks: bool = True
     heartbeat: bool = False
+    half: bool = False
 
 
 def proof_timeout_ms(means: Means) -> int | None:
-    """Return after how long the node's absence is a proof; None if no timeout is a proof."""
-    waits = [evidence.proof_timeout_ms(kind, means.known, means.timing) for kind in means.accepted if means.exclusive]
-    return _shortest_duration(waits)
+    """Return after how long the node's absence is a proof, as the master would decide; None if no timeout is a proof."""
+    loss = evidence.Loss(
+        known=means.known,
+        since=Instant(0),
+        alive=True,
+        seen=(),
+        accepted=means.accepted,
+        exclusive=means.exclusive,
+        no_timeout_before=Instant(kinds.deadline_ms(means.known, means.timing) if means.half else 0),
+    )
+    return evidence.earliest_proof_at(loss, means.timing)
 
 
 def proof_timeout_after_lease_ms(means: Means) -> int | None:
-    """Return `proof_timeout_ms`, counted from the end of the node's lease."""
-    return proof_timeout_ms(replace(means, known=replace(means.known, lease_ms=0)))
+    """Return `proof_timeout_ms`, counted from the end of the node's lease. The others may be a majority."""
+    return proof_timeout_ms(replace(means, known=replace(means.known, lease_ms=0), half=False))
+
+
+def memory_kept_ms(means: Means) -> int | None:
+    """Return how long the node keeps its suspended instances without a lease, at least; None if it keeps them.
+
+    Grace and watchdog do not overlap here. That would shorten the outages that VMs survive, and the others may not count so.
+    """
+    return proof_timeout_after_lease_ms(replace(means, known=overlap.without_overlap(means.known)))
 
 
 def lock_retention_ms(means: Means) -> int | None:
     """Return how long the node keeps its image locks without a lease and without any news; None if it keeps them."""
-    least = proof_timeout_after_lease_ms(means)
+    least = memory_kept_ms(means)
     return max(least, WITH_AGENT_MS) if least is not None and means.agent else least
 
 

@@ -208,11 +208,6 @@ class Loss:
     no_timeout_before: Instant = Instant(0)
 
 
-def proof_timeout_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
-    """Return the timeout (ms) after which a lost node has suspended its VMs or was reset; None if `kind` has no timeout."""
-    return KINDS[kind].timeout_ms(known, timing)
-
-
 def becomes_proof_at(seen: Proven, loss: Loss) -> Instant:
     """Return the time from which the observation `seen` proves that the lost node runs nothing."""
     return Instant(loss.since + KINDS[seen.kind].evidence_delay_ms(loss.known))
@@ -226,7 +221,7 @@ def _expected_proofs(loss: Loss, timing: Timing) -> Iterator[tuple[Instant, Prov
     if not loss.exclusive:
         return  # the lost node may have quorum too, so a timeout does not prove that it has stopped its VMs
     for kind, rules in KINDS.items():
-        waits = proof_timeout_ms(kind, known, timing)
+        waits = rules.timeout_ms(known, timing)
         if kind in loss.accepted and waits is not None and (loss.alive or not rules.needs_daemon):
             expires_at = Instant(loss.since + waits)
             yield max(expires_at, loss.no_timeout_before), Proven(known.node, known.boot, kind)

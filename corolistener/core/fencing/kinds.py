@@ -5,8 +5,14 @@ observation to `Fencing.record_evidence`. A member with an older version stores 
 (ledger.md#rows).
 """
 
+from corolistener.core.model import overlap
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known
+
+
+def deadline_ms(known: Known, timing: Timing) -> int:
+    """Return how long after its loss a node has suspended its VMs, or was reset if it has a watchdog."""
+    return known.lease_ms + overlap.stopped_after_lease_ms(known) + timing.margin_ms
 
 
 class Proof:
@@ -54,7 +60,7 @@ class ByWatchdog(Proof):
     needs_clock = needs_rows = True
 
     def timeout_ms(self, known: Known, timing: Timing) -> int | None:
-        return known.lease_ms + known.grace_ms + known.watchdog_ms + timing.margin_ms if known.watchdog_ms else None
+        return deadline_ms(known, timing) if known.watchdog_ms else None
 
 
 class BySuspension(Proof):

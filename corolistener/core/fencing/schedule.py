@@ -13,7 +13,7 @@ A time that is not after `now` means "at once". A later time may still move, for
 
 from dataclasses import replace
 
-from corolistener.core.fencing import evidence, holds, proofs, start_grace
+from corolistener.core.fencing import evidence, holds, kinds, proofs, start_grace
 from corolistener.core.fencing.evidence import Loss
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync
@@ -87,7 +87,7 @@ def _confirmed_mirror_hosts(s: FencingScope) -> list[NodeId]:
 
 
 def _loss_facts(s: FencingScope, node: NodeId, since: Instant) -> Loss:
-    known = proofs.announcement_of(s, node)
+    known = proofs.counted_timeouts_of(s, node)
     accepted = proofs.accepted_kinds(s, node)
     return Loss(
         known=known,
@@ -122,8 +122,7 @@ def _loss_facts_with_waits(s: FencingScope, node: NodeId, half: bool, now: Insta
 def stops_being_current_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
     """Return the time by which a lost node has stopped counting itself as current (`sync.update_unproven_flag`), whatever its
     settings."""
-    known = proofs.announcement_of(s, node)
-    waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
+    waits_ms = kinds.deadline_ms(proofs.counted_timeouts_of(s, node), s.config.timing)
     return Instant(s.fencing.gone.get(node, now) + waits_ms)
 
 

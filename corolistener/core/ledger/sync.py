@@ -138,7 +138,7 @@ def may_be_stale(s: LedgerScope) -> bool:
 
 
 def update_unproven_flag(s: LedgerScope, now: Instant) -> None:
-    """Keep `Replica.unproven`. Another half waits a grace period and a margin longer than this node (core/fencing/alone)."""
+    """Keep `Replica.unproven`. Another half waits at least a margin longer than this node (core/fencing/alone)."""
     replica = s.replica
     if replica.lapsed_at is not None:
         announced, known = admission.own_announcement(s), replica.ledger.known.get(s.me)

@@ -183,6 +183,8 @@ class Timing:
     """How long fencing is delayed after cluster startup, for a node that no member has seen yet."""
     slave_delay_ms: int = 5000
     """With two_node: how long a node waits before it fences a lost master, so that the nodes do not switch each other off."""
+    detection_ms: int = 3630
+    """How long corosync needs to report a dead node: token + consensus. Only the stated times read it."""
 
     @property
     def orderly_ms(self) -> int:
@@ -216,11 +218,6 @@ class Timing:
     def feed_interval_ms(self, watchdog_ms: int) -> int:
         """Return the time between two feeds of a watchdog with this timeout. No setting may let it expire on a healthy node."""
         return min(self.heartbeat_ms, FEED_MOST_MS, watchdog_ms // 4 or FEED_MOST_MS)
-
-    @property
-    def detection_ms(self) -> int:
-        """The longest time that corosync needs to report a lost node, because the lease must outlast it."""
-        return max(0, self.lease_ms - 2 * self.heartbeat_ms - LEASE_SLACK_MS)
 
     @property
     def holder_deadline_ms(self) -> int:

@@ -17,3 +17,5 @@ REFUSES_SINCE = 10
 """The first level that refuses a daemon below `OLDEST_MEMBER`. A lower level forms a view with such a daemon."""
 UNLATCHED_SINCE = 10
 """The first level whose target waits for the source's report if the instance's label asks for that (core/vms/arrivals)."""
+OVERLAP_SINCE = 10
+"""The first level that lets a lost node's grace overlap its watchdog's timeout (core/model/overlap)."""

@@ -518,11 +518,13 @@ class WatchdogArmed:
 
     `fresh`: True if the watchdog was stopped when this process began.
     `isolated`: the isolation that an earlier process has left.
+    `feeds_slowly`: True if a feed may reach the device later than `margin_ms` allows, because it goes through a BMC.
     """
 
     timeout_ms: int
     fresh: bool = False
     isolated: IsolatedVms | None = None
+    feeds_slowly: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,9 +33,8 @@ def must_give_up_vm(s: VmsScope, vm: Vm) -> bool:
 def node_abandoned_at(s: VmsScope) -> Instant | None:
     """Return when `abandoned` becomes True, or None if it never does.
 
-    The other members start this node's VMs at least one lease period after `shortest_proof_timeout_ms`. The reason is that
-    their timeout starts at the membership change, which cannot precede this node's last confirmed heartbeat. A process that
-    never had a lease counts from the time at which it began to suspend its VMs.
+    The timer counts from the time at which this node began to suspend its VMs. The other members count a lease more, so the
+    locks are usually free when they start these VMs.
 
     The timer begins anew while the heartbeat disk shows that no node has taken the VMs, and when a storage returns. The ring
     often returns together with the storage.
@@ -46,7 +45,7 @@ def node_abandoned_at(s: VmsScope) -> Instant | None:
     if since is None:
         return None
     if disk.written_off:
-        waits_ms = shortest_proof_timeout_ms(s)
+        waits_ms = memory_kept_ms(s)
     else:
         since = max(since, disk.spared_at, disk.alone_at, s.storages.back_at)
         waits_ms = _lock_patience_ms(s)
@@ -82,6 +81,11 @@ def shortest_proof_timeout_ms(s: VmsScope) -> int | None:
     Return None if other nodes may never assume that from a timeout alone.
     """
     return endurance.proof_timeout_after_lease_ms(_means_of_proof(s))
+
+
+def memory_kept_ms(s: VmsScope) -> int | None:
+    """Return how long this node keeps its suspended instances if other nodes go on without it; None if it keeps them."""
+    return endurance.memory_kept_ms(_means_of_proof(s))
 
 
 def _means_of_proof(s: VmsScope) -> endurance.Means:

@@ -41,6 +41,7 @@ class Watchdog:
     - `private`: True if this process has started the watchdog, and has had no other node in its ring.
     - `feeding`: the feed in flight. `starving`: when the first feed was left out.
     - `timeout_ms`: the device's timeout; 0 if the node has no watchdog.
+    - `feeds_slowly`: as in `WatchdogArmed`.
     - `wanted_ms`: the timeout that it should have (core/vms/isolation/timeouts); 0 if it keeps the one that it has.
     - `coming_ms`: while the timeout is being changed, the longest that the device may be given. Otherwise 0.
     - `asked_ms`: the last timeout that this process has asked of the device, which may have accepted only a shorter one.
@@ -58,6 +59,7 @@ class Watchdog:
     starving: Instant | None = None
 
     timeout_ms: int = 0
+    feeds_slowly: bool = False
     wanted_ms: int = 0
     coming_ms: int = 0
     asked_ms: int = 0

@@ -341,7 +341,8 @@ class VmEffects:
         self.isolating.effect.open()
         record = self.isolating.effect.record
         fresh = ("adopted", "no") in self.watchdog.found
-        return [listed, WatchdogArmed(timeout_ms, fresh, None if record is None else record.vms)]
+        isolated = None if record is None else record.vms
+        return [listed, WatchdogArmed(timeout_ms, fresh, isolated, self.watchdog.feeds_slowly)]
 
     def _managed_vms(self) -> Mapping[str, Placed]:
         return self.hypervisor.managed if self.hypervisor is not None else {}

@@ -25,6 +25,7 @@ from typing import Protocol, TypeVar
 
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, ShortenWatchdog, SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
+from corolistener.effects.fencing.watchdog_ioctls import IPMI
 from corolistener.errors import EffectError
 
 T = TypeVar("T")
@@ -68,6 +69,11 @@ class Taken:
     def set_ms(self) -> int:
         """The timeout that the device has."""
         return self.timeout_ms // self.rounds
+
+    @property
+    def feeds_slowly(self) -> bool:
+        """True if a feed goes through a BMC, which may take seconds."""
+        return self.identity == IPMI
 
 
 class Altered(EffectError):
@@ -136,6 +142,7 @@ class Watchdog:
         """What `Altered` has said, until the core gets it. A slow feed is cancelled, and its result is dropped."""
         self.found: Facts = ()
         self.rounds = 1
+        self.feeds_slowly = False
 
     async def open(self) -> int:
         """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
@@ -241,6 +248,9 @@ class Watchdog:
         if taken.timeout_ms > promised_ms:
             self._disarm(taken)
             raise EffectError("watchdog", f"{taken.identity} now has a timeout of {taken.timeout_ms} ms, not {promised_ms} ms")
+        if taken.feeds_slowly and not self._resting.feeds_slowly:
+            self._disarm(taken)
+            raise EffectError("watchdog", f"{taken.identity} has replaced {self._resting.identity}, and feeds slowly")
         self._resting = None
         return True
 
@@ -264,6 +274,7 @@ class Watchdog:
             ("stoppable", _yes_or_no(taken.stoppable)),
         )
         self.rounds = taken.rounds
+        self.feeds_slowly = taken.feeds_slowly
         self._taken = taken
         return taken
 

@@ -397,8 +397,21 @@ def why_device_is_unusable(path: str) -> str:
     found = os.stat(path)
     if not stat.S_ISCHR(found.st_mode):
         return "it is not a device"
-    identity = sysfs.read_attribute(found.st_rdev, "identity") or (IPMI if found.st_rdev == sysfs.FIRST else path)
+    identity = _identity_by_sysfs(found.st_rdev) or path
     return _why_expiry_does_not_reset(identity, int(sysfs.read_attribute(found.st_rdev, "options") or "0", 16))
+
+
+def would_use_ipmi(path: str, module: str | None) -> bool:
+    """Return whether the daemon would use ipmi_watchdog with these settings. Opens and loads nothing."""
+    try:
+        return _identity_by_sysfs(os.stat(path).st_rdev) == IPMI
+    except OSError:
+        return module is not None and module.replace("-", "_") == "ipmi_watchdog"
+
+
+def _identity_by_sysfs(device: int) -> str:
+    """Return the identity of a device, or ''. ipmi_watchdog has /dev/watchdog without any attributes."""
+    return sysfs.read_attribute(device, "identity") or (IPMI if device == sysfs.FIRST else "")
 
 
 def _why_expiry_does_not_reset(identity: str, options: int) -> str:

@@ -14,6 +14,7 @@ class Watchdog:
     - `first_ms`: the timeout that a new daemon sets. `most_ms`: the longest that the device accepts.
     - `works`: False if the watchdog is defective: it never resets the machine, although the cluster relies on the reset.
     - `kept`: False if no holder keeps the descriptor open. The end of the daemon is then the last close.
+    - `feeds_slowly`: True if the daemon takes the device for that of a BMC. Its feeds still arrive at once.
     """
 
     def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
@@ -21,6 +22,7 @@ class Watchdog:
         self.first_ms, self.most_ms = timeout_ms, 600_000
         self.works = True
         self.kept = True
+        self.feeds_slowly = False
         self.fed_at: int | None = None
         self.armed_at = 0
         self.held: int | None = None

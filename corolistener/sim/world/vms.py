@@ -212,7 +212,7 @@ class VmWorld:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         fresh = not node.watchdog.armed
-        daemon.take(WatchdogArmed(node.watchdog.open(), fresh, node.hypervisor.isolated))
+        daemon.take(WatchdogArmed(node.watchdog.open(), fresh, node.hypervisor.isolated, node.watchdog.feeds_slowly))
         node.path.report_known_failure()
         self.belongings.on_daemon_started(daemon.machine.id)
         if node.hypervisor.answers and daemon.machine.id not in self.blind:

@@ -155,7 +155,7 @@ def test_the_sums_with_corosyncs_timers() -> None:
     texts = [finding.text for finding in ring.check_lease_times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")
     assert "within 7130 ms" in texts[1]
-    assert "within 18130 ms" in texts[2]
+    assert "within 16130 ms" in texts[2]
 
 
 def test_the_sums_with_the_files_timers() -> None:
@@ -180,12 +180,12 @@ AGENT = Agent((1,), "fence_ipmilan")
 @pytest.mark.parametrize(
     ("changes", "network", "both", "failover"),
     [
-        ({}, "up to 10 s", "up to 6.5 s", "after 21.7 s"),
-        ({"fencing": Fencing(watchdog_timeout_ms=120_000)}, "up to 120 s", "up to 116.5 s", "after 131.7 s"),
+        ({}, "up to 10 s", "up to 6.5 s", "after 19.7 s"),
+        ({"fencing": Fencing(watchdog_timeout_ms=120_000)}, "up to 120 s", "up to 116.5 s", "after 129.7 s"),
         ({"fencing": Fencing(proofs=(ProofKind.SUSPEND,))}, "up to 0 s", "up to 0 s", "after 11.7 s"),
-        ({"agents": (AGENT,)}, "up to 597 s", "up to 6.5 s", "off, or else after 21.7 s"),
-        ({"disk": Disk("/dev/sdx")}, "any length", "up to 6.5 s", "after 21.7 s"),
-        ({"vms": Vms(uri="qemu:///system", shared_storage=("rbd",))}, "any length", "up to 6.5 s", "after 21.7 s"),
+        ({"agents": (AGENT,)}, "up to 597 s", "up to 6.5 s", "off, or else after 19.7 s"),
+        ({"disk": Disk("/dev/sdx")}, "any length", "up to 6.5 s", "after 19.7 s"),
+        ({"vms": Vms(uri="qemu:///system", shared_storage=("rbd",))}, "any length", "up to 6.5 s", "after 19.7 s"),
         ({"fencing": Fencing(watchdog="off")}, "any length", "any length", "an operator confirms"),
         ({"fencing": Fencing(proofs=(ProofKind.AGENT,)), "agents": (AGENT,)}, "any length", "any length", "switched it off"),
     ],

@@ -311,7 +311,7 @@ def test_block_devices_share_the_link_of_their_iscsi_target(machine: Path) -> No
 def test_init_states_what_the_watchdog_timeout_means(typed: Type, machine: Path) -> None:
     got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", "/srv/near", "--dry-run")
     assert "network of up to 120 s, and of network and storage together of up to 116.5 s\n" in got.out
-    assert "the VMs of a dead node fail over after 128.9 s\n" in got.out
+    assert "the VMs of a dead node fail over after 126.9 s\n" in got.out
 
 
 def test_a_unit_may_be_installed_later(typed):

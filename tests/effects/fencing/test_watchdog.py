@@ -188,6 +188,24 @@ def test_off_touches_nothing() -> None:
     assert device.done == []
 
 
+def test_a_bmc_does_not_replace_a_resting_watchdog_whose_feeds_were_prompt() -> None:
+    class Replaced(Drawn):
+        def arm_or_adopt(self, kept: int | None, timeout_ms: int) -> Taken:
+            identity = watchdog_device.IPMI if self.done else "drawn"
+            return replace(super().arm_or_adopt(kept, timeout_ms), identity=identity)
+
+    async def story() -> None:
+        dog = Watchdog(Mode.REQUIRED, Replaced(), 10_000)
+        await dog.open()
+        assert not dog.feeds_slowly
+        await dog.perform(REST)
+        with pytest.raises(EffectError, match="IPMI has replaced drawn"):
+            await dog.perform(WAKE)
+        assert dog.feeds_slowly
+
+    asyncio.run(story())
+
+
 def test_a_timeout_shorter_than_a_restart_is_of_no_use() -> None:
     device = Drawn(5000)
 

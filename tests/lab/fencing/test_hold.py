@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("machine_can")
 TIMERS = {"token": 2000, "coefficient": 0}
 FENCING = {"agent": None, "watchdog_timeout_ms": 6000}
 BEYOND_S = 14
-"""Longer than lease + grace + the watchdog's timeout + margin."""
+"""Longer than lease + the watchdog's timeout + margin."""
 WITHOUT_HOLDS = "6189e54a"
 HELD = "are held: repair the daemon, do not reboot"
 QUEUES_KIB = 3 * 1028

@@ -11,7 +11,7 @@ from corolistener.core.vms.watchdog import retiming
 from corolistener.core.vms.watchdog_state import DeviceState
 
 
-def record_timeout(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
+def record_timeout(s: VmsScope, timeout_ms: int, fresh: bool = False, feeds_slowly: bool = False) -> None:
     """Record the watchdog's timeout (0 if there is no watchdog). If the timeout has changed, announce it in a new Hello."""
     dog = s.watchdog
     if timeout_ms != dog.timeout_ms:
@@ -20,6 +20,7 @@ def record_timeout(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
         dog.device = DeviceState.ARMED
     dog.timeout_ms = timeout_ms
     dog.private = fresh
+    dog.feeds_slowly = feeds_slowly
 
 
 def stop_or_arm_as_needed(s: VmsScope) -> None:

@@ -191,7 +191,7 @@ class VmChecker(VmRule):
         watchdog = self.vm_world.nodes[node].watchdog
         managed_since = self.unmanaged_at.get((node, each.vm), 0)
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
-        over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
+        over = since + SLACK_MS  # the deadline leaves neither the grace nor the margin to the core
         true = not Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended)
         starved = max(over, self.waived_at.get(node, 0) + SLACK_MS)
         if true and watchdog.armed and watchdog.works and now > starved + watchdog.timeout_ms:

@@ -1,0 +1,24 @@
+"""How a node's row says that its grace and its watchdog's timeout overlap (proofs.md#the-numbers).
+
+Both begin when the lease ends. The other nodes still add them if the row lacks the entry, because the grace must then cover a
+late feed. That is so with ipmi_watchdog, and on release 0.7.0, whose row does not show the driver.
+"""
+
+from dataclasses import replace
+
+from corolistener.core.model.rows import Known
+
+FIELD = ("overlap", "true")
+"""The entry in `Known.later`. It promises that a feed reaches the device within `margin_ms`."""
+
+
+def stopped_after_lease_ms(known: Known) -> int:
+    """Return how long after the end of its lease a node has suspended its VMs or was reset, without the margin."""
+    if FIELD in known.later:
+        return max(known.grace_ms, known.watchdog_ms)
+    return known.grace_ms + known.watchdog_ms
+
+
+def without_overlap(known: Known) -> Known:
+    """Return the row for which the grace and the watchdog's timeout are added."""
+    return replace(known, later=tuple(each for each in known.later if each != FIELD))
