@@ -30,10 +30,10 @@ from corolistener.host.mounts import tables, units
 
 T = TypeVar("T")
 BLOCK = 4096
-STEPS_MOST = 2048
 PLENTY = 100 << 30
 """With this number of free bytes, a storage of any size counts as empty."""
-FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
+FSTAB = "/etc/fstab"
+MOUNTS = tables.OWN_MOUNTINFO
 UNITS = "/etc/systemd/system/*.*/*mount"
 """The mount and automount units that are enabled."""
 NOT_MOUNTED = " is not mounted"
@@ -70,30 +70,13 @@ def is_device_path(path: str) -> bool:
 
 def resolve_local_links(path: str) -> str:
     """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
-    return _resolve_local_links(tables.read_mountinfo(MOUNTS), path)
-
-
-def _resolve_local_links(mounts: list[tables.Mount], path: str) -> str:
-    remote = {each.point for each in mounts if each.remote}
-    found = "/"
-    parts = path.split("/")
-    for _ in range(STEPS_MOST):
-        if not parts:
-            break
-        found = os.path.normpath(os.path.join(found, parts.pop(0)))
-        if found in remote and tables.mount_containing(mounts, found).remote:
-            break
-        with contextlib.suppress(OSError):
-            link = os.readlink(found)
-            found = "/" if link.startswith("/") else os.path.dirname(found)
-            parts = [*link.split("/"), *parts]
-    return os.path.normpath(os.path.join(found, *parts))
+    return tables.resolve_links(tables.read_mountinfo(MOUNTS), path)
 
 
 def mount_of(path: str) -> tables.Mount:
     """Return the mount that contains a path. Only local links are followed: the storage may hang."""
     mounts = tables.read_mountinfo(MOUNTS)
-    return tables.mount_containing(mounts, _resolve_local_links(mounts, path))
+    return tables.mount_containing(mounts, tables.resolve_links(mounts, path))
 
 
 def resolve_and_automount(path: str) -> str:
@@ -108,7 +91,7 @@ def resolve_and_automount(path: str) -> str:
 def configured_mount_point(path: str) -> str:
     """Return the mount point that contains a path by /etc/fstab or by a unit; '' for the root."""
     mounts = tables.read_mountinfo(MOUNTS)
-    points = [_resolve_local_links(mounts, each.point) for each in tables.read_fstab(FSTAB) if tables.is_automatic(each)]
+    points = [tables.resolve_links(mounts, each.point) for each in tables.read_fstab(FSTAB) if tables.is_automatic(each)]
     return _deepest_mount_point([*points, *units.read_mount_points(UNITS)], path)
 
 

@@ -1,9 +1,9 @@
 """`vm migrate` of a small VM and a drain of ten, against the last release and plain `virsh migrate`.
 
 Each cluster has three nodes with the default settings, and its own release's hook. n3 is in maintenance, so the VMs go back and
-forth between n1 and n2. The plain pair has no daemon and no hook, and one virsh after the other migrates its VMs. The three take
-turns in each round. A time is that of the commands on the source, from spawn to exit. The guest's pause lasts from QEMU's stop on
-the source to QEMU's resume on the target, as the witness has recorded them.
+forth between n1 and n2. The plain pair has no daemon and no hook, and one virsh after the other migrates its VMs. The three
+take turns in each round. A time is that of the commands on the source, from spawn to exit. The guest's pause lasts from QEMU's
+stop on the source to QEMU's resume on the target, as the witness has recorded them.
 """
 
 import contextlib

@@ -3,11 +3,14 @@
 Both are bytes: a name may have any encoding, and any white space that the format does not escape.
 """
 
+import contextlib
 import os
 import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+OWN_MOUNTINFO = "/proc/self/mountinfo"
+STEPS_MOST = 2048
 REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
 ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) ([^ ]++).*? - ([^ ]+) ([^ ]*) (.*)")
 """A line of mountinfo (proc(5)). The source may be empty."""
@@ -103,6 +106,24 @@ def mount_containing(mounts: Iterable[Mount], path: str) -> Mount:
         found = min(reversed(children), key=lambda each: len(each.point))
         children = [each for each in on_the_way.values() if each.parent == found.number]
     return found
+
+
+def resolve_links(mounts: list[Mount], path: str) -> str:
+    """Follow the links in a path, but stop at the first remote one of these mounts, which may hang."""
+    remote = {each.point for each in mounts if each.remote}
+    found = "/"
+    parts = path.split("/")
+    for _ in range(STEPS_MOST):
+        if not parts:
+            break
+        found = os.path.normpath(os.path.join(found, parts.pop(0)))
+        if found in remote and mount_containing(mounts, found).remote:
+            break
+        with contextlib.suppress(OSError):
+            link = os.readlink(found)
+            found = "/" if link.startswith("/") else os.path.dirname(found)
+            parts = [*link.split("/"), *parts]
+    return os.path.normpath(os.path.join(found, *parts))
 
 
 def escape_unprintable(text: str) -> str:

@@ -1,9 +1,12 @@
-"""The entry of libvirt's hook. Standard input has the VM's XML."""
+"""The entry of libvirt's hook. Standard input has the VM's XML.
+
+libvirt waits for each call, and imports are most of a call's time. So an operation imports only its own modules.
+"""
 
 import sys
 from xml.etree import ElementTree
 
-from corolistener.integrations.libvirt_hook import formats, owners, protection, resume
+from corolistener.integrations.libvirt_hook import owners, protection
 
 
 def main(operation: str, managed: str, record: str, libvirt: str, marks: str) -> None:
@@ -19,9 +22,13 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str) ->
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     match operation:
         case "start":
+            from corolistener.integrations.libvirt_hook import formats
+
             formats.refuse_harmful_qcow2_use(domain, libvirt, marks)
             owners.give_devices(domain, libvirt)
         case "started" if owners.is_managed(domain, managed):
+            from corolistener.integrations.libvirt_hook import resume
+
             resume.refuse_unwritable_arrival(domain, libvirt)
         case "stopped":
             owners.protect_images(domain, managed, libvirt)

@@ -8,7 +8,6 @@ import contextlib
 import glob
 import os
 from collections.abc import Iterator
-from pathlib import Path
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import image_use
@@ -35,5 +34,5 @@ def refuse_harmful_qcow2_use(domain: Element, libvirt: str, marks: str) -> None:
 
 def _marked_mirror_paths(marks: str) -> Iterator[str]:
     for each in glob.glob(f"{glob.escape(marks)}/*.qcow2"):
-        with contextlib.suppress(FileNotFoundError):  # that mirror has just left this host
-            yield Path(each).read_text()
+        with contextlib.suppress(FileNotFoundError), open(each) as mark:  # a mirror may just have left this host
+            yield mark.read()

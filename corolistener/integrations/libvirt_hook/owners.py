@@ -15,8 +15,7 @@ from collections.abc import Iterator
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
-from corolistener.host.hypervisor import libvirt_conf
-from corolistener.integrations.libvirt_hook import formats, protection, refusals, sharing
+from corolistener.integrations.libvirt_hook import protection, refusals
 from corolistener.integrations.libvirt_hook.sources import (
     dac_owner_label,
     firmware_variable_sources,
@@ -35,6 +34,8 @@ def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     if operation == "start":
         if marks:
+            from corolistener.integrations.libvirt_hook import formats
+
             formats.refuse_harmful_qcow2_use(domain, libvirt, marks)
         give_devices(domain, libvirt)
     elif operation == "stopped":
@@ -59,6 +60,8 @@ def protect_images(domain: Element, managed: str, libvirt: str, record: str = ""
     """Make the shared images of a managed VM read-only on this node. Only an earlier release's hook needs a `record`."""
     if not _libvirt_changes_owners(libvirt) or not is_managed(domain, managed):
         return
+    from corolistener.integrations.libvirt_hook import sharing
+
     shared = sharing.read_shared_directories(managed, libvirt)
     for path, label in dict(_images_given_to_root(domain, libvirt)).items():
         with _log_failure_and_continue(path):
@@ -74,6 +77,8 @@ def release_images(domain: Element, libvirt: str) -> None:
 
 
 def _libvirt_changes_owners(libvirt: str) -> bool:
+    from corolistener.host.hypervisor import libvirt_conf
+
     return libvirt_conf.has_dynamic_ownership(f"{libvirt}/qemu.conf")
 
 

@@ -10,7 +10,6 @@ from collections.abc import Iterable
 
 from corolistener.host import kernel
 from corolistener.host.mounts import tables
-from corolistener.host.storage_probe import MOUNTS
 
 MARK = ("ro", "nosuid", "nodev", "noexec", "nodiratime")
 """A user's mount can inherit these flags from a hardened share. But it then has one of USUAL too."""
@@ -76,7 +75,7 @@ def _has_our_mount_flags(mount: tables.Mount) -> bool:
 
 
 def _mount_containing(real: str) -> tables.Mount:
-    return tables.mount_containing(tables.read_mountinfo(MOUNTS), real)
+    return tables.mount_containing(tables.read_mountinfo(tables.OWN_MOUNTINFO), real)
 
 
 def _mount_over_itself(real: str, flags: int) -> None:

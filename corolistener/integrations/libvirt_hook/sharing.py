@@ -3,8 +3,7 @@
 import json
 import os
 
-from corolistener.host.mounts.tables import contains_path
-from corolistener.host.storage_probe import mount_of, resolve_local_links
+from corolistener.host.mounts import tables
 from corolistener.integrations.libvirt_hook.sources import read_pool_definition
 
 STORAGES = "storages.json"
@@ -26,12 +25,14 @@ def read_shared_directories(managed: str, libvirt: str) -> list[str] | None:
 
 def is_shared(path: str, shared: list[str] | None) -> bool:
     """Return whether a file lies in one of these directories, or on a file system of the network."""
-    if mount_of(path).remote:
+    mounts = tables.read_mountinfo(tables.OWN_MOUNTINFO)
+    real = tables.resolve_links(mounts, path)
+    if tables.mount_containing(mounts, real).remote:
         return True
     if shared is None:
-        return not contains_path(PRIVATE, resolve_local_links(path))
+        return not tables.contains_path(PRIVATE, real)
     return any(
-        contains_path(each, os.path.normpath(path)) or contains_path(resolve_local_links(each), resolve_local_links(path))
+        tables.contains_path(each, os.path.normpath(path)) or tables.contains_path(tables.resolve_links(mounts, each), real)
         for each in shared
     )
 

@@ -1,7 +1,9 @@
 """The shipped hook makes and removes real mounts, with the mount table as its only record."""
 
 import errno
+import os
 import subprocess
+import sys
 
 import pytest
 from broken_programs import FILTERS, break_programs, in_each_way
@@ -105,10 +107,10 @@ def test_a_mount_that_has_not_got_the_mark_is_undone_at_once(tmp_path, monkeypat
         with pytest.raises(OSError, match=r"cannot mount it|has not set") as raised:
             protection.mount_read_only(str(image))
         assert not isinstance(raised.value, PermissionError), "the hook would not log that"
-        assert str(image) not in [each.point for each in tables.read_mountinfo(protection.MOUNTS)]
+        assert str(image) not in [each.point for each in tables.read_mountinfo(tables.OWN_MOUNTINFO)]
 
     monkeypatch.setattr(kernel, "system_call", call)
-    monkeypatch.setattr(protection, "MOUNTS", "/proc/thread-self/mountinfo")
+    monkeypatch.setattr(tables, "OWN_MOUNTINFO", "/proc/thread-self/mountinfo")
     in_mounts_of_its_own(protect)
 
 
@@ -143,3 +145,17 @@ def test_an_earlier_hook_gets_no_mount_that_it_would_never_release(host, earlier
     host.hook("stopped", disk("a"), program=earlier["program"])
     assert not mounts(host)
     assert "No space left" in host.logged()[0]
+
+
+def test_a_stop_and_its_release_import_only_what_they_need(machine):
+    """libvirt waits for both in every migration."""
+    python = machine.root / "python"
+    python.write_text(f'#!/bin/sh\nexec {os.path.realpath(sys.executable)} -X importtime "$@"\n')
+    python.chmod(0o755)
+    machine.sh("touch a")
+    for operation in ("stopped", "release"):
+        status, said = machine.hook(operation, "<devices><disk><source file='@/a'/></disk></devices>", PYTHON=python)
+        modules = {line.rpartition("|")[2].strip() for line in said.splitlines()}
+        assert status == 0
+        assert "ctypes" in modules, "it has changed a mount"
+        assert not modules & {"gzip", "pathlib", "site", "socket"}

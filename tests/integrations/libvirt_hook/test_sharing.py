@@ -4,7 +4,7 @@ from hypothesis import given
 from odd_names import printable_names
 
 from corolistener.effects.vm import managed_list
-from corolistener.host import storage_probe
+from corolistener.host.mounts import tables
 from corolistener.integrations.libvirt_hook import sharing
 
 
@@ -33,6 +33,6 @@ def test_with_the_list_of_an_earlier_release_only_libvirts_own_files_are_local(t
 
 def test_a_share_that_the_settings_omit_is_still_shared(tmp_path, monkeypatch):
     (tmp_path / "mounts").write_text("7 1 0:9 / /srv/vms rw - nfs4 a:/b rw\n")
-    monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
+    monkeypatch.setattr(tables, "OWN_MOUNTINFO", str(tmp_path / "mounts"))
     managed_list.write_shared_storages(str(tmp_path), [])
     assert is_shared(tmp_path, "/srv/vms/web.img")
