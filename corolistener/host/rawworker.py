@@ -20,7 +20,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from corolistener.host.storage_probe import T
+    from corolistener.host.share_files import T
 
 CELL = 4096
 ACCESS = {"read": os.O_RDONLY, "write": os.O_RDWR | os.O_DSYNC, "exclusive": os.O_RDWR | os.O_DSYNC | os.O_EXCL}
@@ -36,7 +36,7 @@ def _call_as_owner_if_denied(path: str, call: "Callable[[], T]") -> "T":
     try:
         return call()
     except PermissionError:
-        from corolistener.host.storage_probe import call_as_owner_if_denied
+        from corolistener.host.share_files import call_as_owner_if_denied
 
         return call_as_owner_if_denied(path, call)
 

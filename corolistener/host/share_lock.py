@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Self
 
 from corolistener.host.programs import own_command_line
-from corolistener.host.storage_probe import call_as_owner_if_denied
+from corolistener.host.share_files import call_as_owner_if_denied
 from corolistener.host.threads import start_thread
 
 BUSY = "busy"

@@ -5,9 +5,9 @@ import os
 import re
 
 from corolistener.host.mounts.tables import escape_unprintable
+from corolistener.host.share_files import call_as_owner_if_denied
 from corolistener.host.storage_probe import (
     NOT_MOUNTED,
-    call_as_owner_if_denied,
     missing_mount_point,
     mount_of,
     resolve_and_automount,

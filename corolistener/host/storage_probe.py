@@ -1,35 +1,34 @@
-"""The program that tests one shared storage for effects/vm/storage_watch. It imports only host/mounts, and never writes.
+"""The program that tests one shared storage for effects/vm/storage_watch. It imports little, and never writes.
 
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
 it, and the last known mount point. The answer is why the storage has failed (or ""), the mount point, and the free
 share of its space. Before it, PROGRESS is sent after each answer of the storage.
 For Ceph, the request has the storage's name, and the monitors instead of disks. For mirrors, it has BACKING and their volumes.
 
-With paths as arguments, the program flushes them instead (effects/vm/late_writes).
+With paths as arguments, the program flushes them instead (host/share_files). A daemon of an earlier release that still runs
+after an upgrade relies on that.
 """
 
 import contextlib
 import errno
 import json
-import mmap
 import os
-import pwd
 import re
 import select
 import socket
 import stat
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import TypeVar
 
 if __name__ == "__main__":
     sys.path.append(__file__.rsplit("/", 3)[0])  # the interpreter runs without site-packages
 
 from corolistener.host.mounts import tables, units
+from corolistener.host.share_files import file_type, flush_pending_writes, read_first_block, stat_file_system
 
 T = TypeVar("T")
-BLOCK = 4096
 PLENTY = 100 << 30
 """With this number of free bytes, a storage of any size counts as empty."""
 FSTAB = "/etc/fstab"
@@ -37,14 +36,11 @@ MOUNTS = tables.OWN_MOUNTINFO
 UNITS = "/etc/systemd/system/*.*/*mount"
 """The mount and automount units that are enabled."""
 NOT_MOUNTED = " is not mounted"
-QEMU_USERS = ("libvirt-qemu", "qemu")
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
 NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
 BACKING = "backing"
-ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
-"""Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
 MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)++)-((?:[^-/]|--)+)")
 
 
@@ -110,88 +106,6 @@ def is_in_fstab(point: str) -> bool:
     return any(resolve_local_links(each.point) == point for each in tables.read_fstab(FSTAB))
 
 
-def call_as_owner_if_denied(path: str, call: Callable[[], T]) -> T:
-    """Make a call that uses `path`. If a share refuses it because root is squashed, repeat it as the file's owner, and then as
-    QEMU's user. An open file keeps these rights. All threads change their user meanwhile, so the daemon must not call this."""
-    try:
-        return call()
-    except PermissionError:
-        for uid, gid in _candidate_owners(path) if os.geteuid() == 0 else ():
-            with contextlib.suppress(PermissionError), act_as_user(uid, gid):
-                return call()
-        raise
-
-
-def _candidate_owners(path: str) -> Iterator[tuple[int, int]]:
-    while not os.path.exists(path) and path != os.path.dirname(path):  # root may be unable to enter the directory
-        path = os.path.dirname(path)
-    with contextlib.suppress(OSError):
-        look = os.stat(path)
-        yield look.st_uid, look.st_gid
-    for name in QEMU_USERS:
-        with contextlib.suppress(KeyError):
-            user = pwd.getpwnam(name)
-            yield user.pw_uid, user.pw_gid
-
-
-@contextlib.contextmanager
-def act_as_user(uid: int, gid: int) -> Iterator[None]:
-    """Let this process, which is root's, use files as another user."""
-    before = os.getegid()
-    try:
-        os.setegid(gid)
-        os.seteuid(uid)
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(before)
-
-
-def open_on_share(path: str, flags: int) -> int:
-    """Open a file on a share, as its owner if necessary. Raises OSError."""
-    return call_as_owner_if_denied(path, lambda: os.open(path, flags))
-
-
-def _file_type(path: str) -> int:
-    """Return the type of a file, or 0 if it does not exist. Raises OSError."""
-    try:
-        return stat.S_IFMT(os.stat(path).st_mode)
-    except (FileNotFoundError, NotADirectoryError):
-        return 0
-    except PermissionError:
-        return stat.S_IFREG
-
-
-def _stat_file_system(path: str) -> os.statvfs_result:
-    return call_as_owner_if_denied(path, lambda: os.statvfs(path))
-
-
-def _read_first_block(path: str) -> None:
-    """Read the first block from the storage itself, because the page cache answers long after a failure. Raises OSError."""
-    try:
-        with open(open_on_share(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
-            os.preadv(file.fileno(), [block], 0)
-    except OSError as error:
-        if error.errno not in ANSWERED:
-            raise OSError(error.errno, error.strerror, path) from None
-
-
-def flush_pending_writes(path: str) -> None:
-    """Return when the writes that an ended process has left in the kernel for this file, device or directory are over.
-
-    An error is an answer too: the kernel has given the writes up.
-    """
-    with contextlib.suppress(OSError):
-        _stat_file_system(path)  # NFS asks its server, even if the file cannot be opened
-        if (kind := _file_type(path)) not in (stat.S_IFREG, stat.S_IFBLK):
-            return
-        with open(open_on_share(path, os.O_RDONLY), "rb", buffering=0) as file:
-            os.fsync(file)
-            if kind == stat.S_IFREG:
-                file.read(1)  # on NFS, a buffered read waits for all direct writes to the file
-        _read_first_block(path)
-
-
 def _any_server_accepts(servers: list[str]) -> bool:
     """Return whether one of these servers, each "HOST PORT", accepts a connection. Raises OSError if no name resolves."""
     with contextlib.ExitStack() as stack:
@@ -236,7 +150,7 @@ class Probe:
         try:
             if not path.startswith("/"):
                 return "" if _any_server_accepts([each for each, _ in disks]) else NO_SERVER
-            if is_device_path(path) or self._call_and_report_progress(_file_type, path) == stat.S_IFBLK:
+            if is_device_path(path) or self._call_and_report_progress(file_type, path) == stat.S_IFBLK:
                 self._probe_devices(path, [each for each, _ in disks])
             else:
                 self._probe_directory(path, disks)
@@ -251,7 +165,7 @@ class Probe:
         other host's disk."""
         for each in volumes:
             with contextlib.suppress(OSError):
-                _read_first_block(each)
+                read_first_block(each)
             self._answered()
 
     def _require_mount_point(self, path: str) -> str:
@@ -263,7 +177,7 @@ class Probe:
 
     def _probe_directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
         point = self._require_mount_point(path)
-        room = self._call_and_report_progress(_stat_file_system, path)  # NFS and FUSE ask their server, unlike for stat
+        room = self._call_and_report_progress(stat_file_system, path)  # NFS and FUSE ask their server, unlike for stat
         plenty = room.f_bavail * room.f_frsize >= PLENTY or not room.f_blocks
         self.free = 1.0 if plenty else room.f_bavail / room.f_blocks
         if room.f_flag & os.ST_RDONLY and any(written for _, written in disks):
@@ -273,19 +187,19 @@ class Probe:
         self.mounted_at = point
 
     def _probe_files(self, path: str, disks: list[tuple[str, bool]]) -> None:
-        kinds = {each: self._call_and_report_progress(_file_type, each) for each, _ in disks}
+        kinds = {each: self._call_and_report_progress(file_type, each) for each, _ in disks}
         if disks and not any(kinds.values()) and not os.listdir(path):
             raise Failed("it is empty, so it is probably not mounted")
         files = [each for each, kind in kinds.items() if kind == stat.S_IFREG]
         for each in (*files[:1], *(each for each, kind in kinds.items() if kind == stat.S_IFBLK)):
-            self._call_and_report_progress(_read_first_block, each)
+            self._call_and_report_progress(read_first_block, each)
 
     def _probe_devices(self, path: str, disks: list[str]) -> None:
-        there = [each for each in dict.fromkeys((path, *disks)) if _file_type(each) == stat.S_IFBLK]
+        there = [each for each in dict.fromkeys((path, *disks)) if file_type(each) == stat.S_IFBLK]
         if not there and (disks or not os.path.isdir(path)):
             raise Failed(NO_DEVICE)
         for each in there:
-            self._call_and_report_progress(_read_first_block, each)
+            self._call_and_report_progress(read_first_block, each)
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from functools import partial
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import HIDDEN, LIMIT_S, LOOK_S, call_with_timeout
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import storage_probe
+from corolistener.host import share_files
 from corolistener.host.local_node import own_addresses
 from corolistener.host.rawdevice import RawDevice
 from corolistener.host.resolver import parse_ip_address
@@ -49,7 +49,7 @@ def _list_heartbeat_files(place: str) -> list[str]:
     if not os.path.isdir(place):
         return [place]
     hidden = os.path.join(place, HIDDEN)
-    names = storage_probe.call_as_owner_if_denied(hidden, partial(os.listdir, hidden))
+    names = share_files.call_as_owner_if_denied(hidden, partial(os.listdir, hidden))
     return [os.path.join(hidden, name) for name in sorted(names) if name.startswith("heartbeat-")]
 
 

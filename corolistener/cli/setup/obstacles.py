@@ -14,7 +14,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.effects.disk.formatting import call_with_timeout
 from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import storage_probe
+from corolistener.host import share_files, storage_probe
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.settings import schema
 
@@ -47,7 +47,7 @@ def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:
     if not os.path.isdir(path) or os.access(path, os.W_OK):
         return
     for group in os.getgrouplist(user.pw_name, user.pw_gid):
-        with storage_probe.act_as_user(user.pw_uid, group):
+        with share_files.act_as_user(user.pw_uid, group):
             if os.access(path, os.X_OK, effective_ids=True):
                 return
     mend = f"on the server, give the directory and the images to uid {user.pw_uid}, or export it with no_root_squash"
@@ -56,7 +56,7 @@ def _refuse_inaccessible_share(path: str, user: pwd.struct_passwd) -> None:
 
 def _find_qemu_user() -> pwd.struct_passwd | None:
     named = libvirt_conf.read_string(QEMU_CONF, "user").removeprefix("+")
-    for name in [named] if named else storage_probe.QEMU_USERS:
+    for name in [named] if named else share_files.QEMU_USERS:
         with contextlib.suppress(KeyError):
             return pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
     return None

@@ -15,7 +15,7 @@ from corolistener.core.model.config import Cluster
 from corolistener.effects.disk import slots
 from corolistener.effects.disk.layout import MAGIC, TABLES, TITLE, Layout, Table, decode_cell, parse_header
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import shares, storage_probe
+from corolistener.host import share_files, shares, storage_probe
 from corolistener.host.programs import Programs, describe_exit
 from corolistener.host.rawdevice import CELLS_MOST, EMPTY, RawDevice
 from corolistener.host.rawworker import CELL
@@ -107,7 +107,7 @@ class Formatting:
             self._run_wipefs("--all", "--force")
         used = []
         if self._file:
-            call_with_timeout(self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, self._fill_with_zeros))
+            call_with_timeout(self.path, lambda: share_files.call_as_owner_if_denied(self.path, self._fill_with_zeros))
         else:
             used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
         image = asyncio.run(self._device.write_then_read(used, [range(self.layout.size)]))
@@ -124,10 +124,10 @@ class Formatting:
         path = Path(self.path)
         with contextlib.suppress(EffectError):
             call_with_timeout(
-                self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, lambda: path.unlink(missing_ok=True))
+                self.path, lambda: share_files.call_as_owner_if_denied(self.path, lambda: path.unlink(missing_ok=True))
             )
             if path.parent.name == HIDDEN:
-                call_with_timeout(self.path, lambda: storage_probe.call_as_owner_if_denied(self.path, path.parent.rmdir))
+                call_with_timeout(self.path, lambda: share_files.call_as_owner_if_denied(self.path, path.parent.rmdir))
 
     def _why_not_creatable(self, force: bool) -> str:
         """Return why the file must not be created, or ''. Blocks."""

@@ -9,7 +9,7 @@ from functools import partial
 from corolistener.core.model import mirrors
 from corolistener.effects.isolation import block, freezer
 from corolistener.errors import EffectError
-from corolistener.host import storage_probe
+from corolistener.host import share_files, storage_probe
 from corolistener.host.nfs.cells import NfsCells
 from corolistener.host.nfs.client import Client, Server
 from corolistener.host.nfs.mounts import Share, require_isolatable_share
@@ -133,7 +133,7 @@ async def _find_heartbeat_access(before: Ability, disk: str, addresses: Collecti
 def _candidate_users() -> Iterator[User]:
     """Yield root, and the users that may own the file if the server squashes root."""
     yield User()
-    for name in storage_probe.QEMU_USERS:
+    for name in share_files.QEMU_USERS:
         with contextlib.suppress(KeyError):
             found = pwd.getpwnam(name)
             yield User(found.pw_uid, found.pw_gid)

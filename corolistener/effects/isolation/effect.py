@@ -23,7 +23,7 @@ from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.effects.isolation import ability, block, freezer, life_signs, reconnection
 from corolistener.effects.isolation.ability import CALL_S, Ability
 from corolistener.errors import EffectError
-from corolistener.host import files, storage_probe, threads
+from corolistener.host import files, share_files, threads
 from corolistener.host.nfs.cells import NfsCells
 from corolistener.host.nfs.client import Client, Server
 from corolistener.host.programs import Programs
@@ -163,7 +163,7 @@ class IsolationEffect:
 
     async def _recover_nfs_locks(self) -> None:
         with contextlib.suppress(OSError):
-            await Programs().run([sys.executable, "-I", "-S", storage_probe.__file__, "/", *self._paths()], {}, b"")
+            await Programs().run([sys.executable, "-I", "-S", share_files.__file__, "/", *self._paths()], {}, b"")
         await asyncio.sleep(RECOVERY_S)
         self._recovery.disable_if_ours()
 

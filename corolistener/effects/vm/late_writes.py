@@ -29,7 +29,7 @@ from corolistener.core.protocol.events import (
 from corolistener.effects.vm.inflight import VmAction, vm_name_of_action
 from corolistener.effects.vm.operations import ABSENT
 from corolistener.errors import EffectError
-from corolistener.host import storage_probe
+from corolistener.host import share_files
 from corolistener.host.programs import Programs
 from corolistener.ids import VmName
 from corolistener.wire.codec import Codec
@@ -194,7 +194,7 @@ class LateWrites:
     async def _run_flush_worker(self, paths: tuple[str, ...]) -> bool:
         """Run a worker for as long as the storage needs. Return False if the worker has failed."""
         try:
-            ended = await self._programs.run([sys.executable, "-I", "-S", storage_probe.__file__, *paths], {}, b"")
+            ended = await self._programs.run([sys.executable, "-I", "-S", share_files.__file__, *paths], {}, b"")
         except OSError:
             return False
         return ended.code == 0

@@ -99,7 +99,7 @@ def test_an_error_is_an_answer(shared, tmp_path):
 def test_the_death_of_the_worker_is_no_answer(shared, tmp_path, monkeypatch, end):
     worker = tmp_path / "worker.py"
     worker.write_text(f"import os; open(__file__, 'w').write('import os; os.unlink(__file__)'); {end}")
-    monkeypatch.setattr(late_writes.storage_probe, "__file__", str(worker))
+    monkeypatch.setattr(late_writes.share_files, "__file__", str(worker))
     monkeypatch.setattr(late_writes, "AGAIN_S", 0)
 
     async def story(start, told):
