@@ -47,7 +47,7 @@ def test_a_broken_node_announces_its_reset_only_while_its_service_survives(faili
 @pytest.mark.parametrize("manner", ["hangs", pytest.param("fails", marks=pytest.mark.long)])
 def test_the_watchdog_is_the_limit_whatever_the_agent_does(manner):
     teller = cluster("agents watchdog=20s", f"agent n3 {manner}; kill n3; advance 10s")
-    assert heading(teller, 1) == heading(teller, 2) == [f"{LOST}; that ends by itself in at most 22 s"]
+    assert heading(teller, 1) == heading(teller, 2) == [f"{LOST}; that ends by itself in at most 20 s"]
     teller.play(["advance 24s"])
     assert runs(teller)
 

@@ -134,8 +134,7 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("two_node", [True, False])
 def test_a_pair_with_agents_is_told_which_outage_it_does_not_survive(two_node):
     figures = Endurance(network_ms=None, with_storage_ms=None, failover_ms=None, agents=True, lock_ms=0, releases=False)
-    there = Found(
-        Settings(), None, SimpleNamespace(two_node=two_node, nodes=(1, 2)), None, {"failover": {"endurance": figures}}
-    )
+    facts = SimpleNamespace(two_node=two_node, nodes=(1, 2), qdevice=False)
+    there = Found(Settings(), None, facts, None, {"failover": {"endurance": figures}})
     notes = [each.text for each in outages.endurance_findings(there, Timing()) if each.level == "note"]
     assert notes == [outages.PAIR] * two_node

@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.fencing import kinds
-from corolistener.core.fencing.evidence import Fencing, Loss, earliest_proof_at, first_valid_proof, proof_timeout_ms
+from corolistener.core.fencing.evidence import Fencing, Loss, earliest_proof_at, first_valid_proof
+from corolistener.core.model import overlap
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known, Proven
 from corolistener.ids import Instant, NodeId
@@ -32,10 +33,17 @@ def loss(known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclus
 
 
 def test_nothing_is_subtracted_from_the_deadline() -> None:
-    assert proof_timeout_ms(ProofKind.WATCHDOG, ARMED, TIMING) == 18_130
-    assert proof_timeout_ms(ProofKind.WATCHDOG, UNARMED, TIMING) is None
-    assert proof_timeout_ms(ProofKind.SUSPEND, UNARMED, TIMING) == 8_130
-    assert proof_timeout_ms(ProofKind.AGENT, ARMED, TIMING) is None
+    assert kinds.KINDS[ProofKind.WATCHDOG].timeout_ms(ARMED, TIMING) == 18_130
+    assert kinds.KINDS[ProofKind.WATCHDOG].timeout_ms(UNARMED, TIMING) is None
+    assert kinds.KINDS[ProofKind.SUSPEND].timeout_ms(UNARMED, TIMING) == 8_130
+    assert kinds.KINDS[ProofKind.AGENT].timeout_ms(ARMED, TIMING) is None
+
+
+def test_only_the_longer_of_grace_and_watchdog_counts_if_the_row_says_so() -> None:
+    known = replace(ARMED, later=(("overlap", "true"),))  # a stored format
+    assert kinds.deadline_ms(known, TIMING) == 16_130
+    assert kinds.deadline_ms(replace(known, grace_ms=12_000), TIMING) == 18_130
+    assert kinds.deadline_ms(overlap.without_overlap(known), TIMING) == 18_130
 
 
 @pytest.mark.parametrize(
