@@ -204,7 +204,7 @@ def test_the_witness_catches_a_vm_that_runs_twice(pair):
         two.virsh("suspend", "web")
         wait_for(lambda: any("counted back" in line for line in witness.twice()), "the disk tells, too")
         assert witness.writers("web") == []
-    with pytest.raises(AssertionError, match="twice: web running on n2 .*; web running on n1"):
+    with pytest.raises(AssertionError, match=r"twice: web running on n2 .*; web running on n1"):
         witness.assert_never_twice()
 
 
