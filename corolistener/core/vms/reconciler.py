@@ -156,6 +156,7 @@ class CommonInputs(NamedTuple):
     """The inputs of `reconcile_instances` that concern every instance. "Own rows" belong to the VMs that run or are placed
     here."""
 
+    config: Config
     may_run: bool
     ready: bool
     unadmitted: bool
@@ -205,7 +206,6 @@ class SweepInputs(NamedTuple):
     common: CommonInputs
     committed: int
     ledger_version: Version
-    config: Config
 
 
 def reconcile_instances(s: VmsScope, now: Instant) -> None:
@@ -236,7 +236,6 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
             common=common,
             committed=upto,
             ledger_version=s.replica.version,
-            config=s.config,
         )
         sweeps = instances.begin_sweep_if_needed(sweep_inputs)
         _reconcile_unsettled(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
@@ -245,6 +244,7 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
 def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> CommonInputs:
     instances = s.instances
     return CommonInputs(
+        config=s.config,
         may_run=may_run,
         ready=ready,
         unadmitted=instances.unadmitted,
