@@ -237,3 +237,15 @@ def test_a_forced_stop_can_be_cancelled_while_the_hypervisor_is_away():
     assert site.order("n1 cancel v2 stop wait=0s").startswith("ok")
     site.play("hypervisor n2 start; advance 30s")
     assert (site.ends(), site.runs_on("v2")) == ([], {2})
+
+
+def test_a_guest_that_has_never_run_is_not_booted_for_its_shutdown():
+    site = Site()
+    site.play("order n1 stop v2 force; advance 2s; hang n2 vm-start; order n1 start v2; advance 1s")
+    site.play("order n1 stop v2 wait=60s; advance 1s")
+    site.told.clear()
+    site.play("works n2 vm-start; advance 10s")
+    assert not [line for line in site.told if "ResumeVm" in line]
+    assert site.answers()[-1].startswith("ok")
+    assert "forced" not in site.answers()[-1]
+    assert not site.world.vm_world.nodes[2].hypervisor.instances

@@ -65,7 +65,7 @@ def _advance_shutdown(s: VmsScope, instance: Instance, row: Placed | None, sure:
 
 
 def _has_never_run(instance: Instance) -> bool:
-    created = instance.operation is Operation.START and not instance.failures
+    created = instance.operation is Operation.START and not instance.failures.attempts
     return created and instance.state is VmState.SUSPENDED and instance.pause.cause is Pause.CALL
 
 
