@@ -50,6 +50,7 @@ class Options(NamedTuple):
 
     rates: Rates
     buffers: int
+    log_extents: int
 
 
 class Wish(NamedTuple):
@@ -84,7 +85,8 @@ def parse_options(text: str) -> dict[str, Options]:
     for name, body in re.findall(r'^resource "?([^\s"]+)"? \{(.*?)^\}', text, re.MULTILINE | re.DOTALL):
         values = {key.replace("-", "_"): int(value) for key, value in re.findall(r"(?<![\w-])([\w-]+)\s+(\d+)[ks]?;", body)}
         if values.keys() >= set(Rates._fields):
-            found[name] = Options(Rates(*(values[key] for key in Rates._fields)), values.get("max_buffers", 0))
+            rates = Rates(*(values[key] for key in Rates._fields))
+            found[name] = Options(rates, values.get("max_buffers", 0), values.get("al_extents", 0))
     return found
 
 

@@ -11,7 +11,9 @@ GLOBAL = "usage-count no; disable-ip-verification; cmd-timeout-short 0; cmd-time
 OPTIONS = "on-no-data-accessible suspend-io;"
 ON_IO_ERROR = "call-local-io-error"
 """DRBD 8.4 then calls the handler, and detaches the disk. The handler cannot read the state of DRBD 9."""
-DISK = "resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
+LOG_EXTENTS = 6433
+"""The most that the 32 KiB of the activity log in the metadata can hold. An extent is 4 MiB of the disk."""
+DISK = f"resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M; al-extents {LOG_EXTENTS};"
 BUFFERS = 8000
 NET = f"protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers {BUFFERS};"
 FENCING = "fencing resource-and-stonith;"

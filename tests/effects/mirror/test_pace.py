@@ -142,7 +142,7 @@ def test_unsetting_brings_the_usual_options_back_even_after_a_restart():
 
 
 def test_the_usual_rates_are_those_of_the_resource_file():
-    assert resource_file.DISK == "resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
+    assert resource_file.DISK.startswith("resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;")
     assert UNPACED.as_drbdsetup_options() == [
         "--resync-rate=51200",
         "--c-fill-target=2048",

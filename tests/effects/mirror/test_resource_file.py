@@ -18,6 +18,7 @@ ALWAYS = {
     "cram-hmac-alg": "sha256",
     "shared-secret": '"secret"',
     "size": "4096K",
+    "al-extents": "6433",
 }
 EIGHT = {"on-io-error": "call-local-io-error"}
 NINE = {"on-io-error": "detach", "auto-promote": "no", "quorum": "off"}

@@ -42,14 +42,14 @@ class Host:
     def sh(self, script: str, check: bool = True) -> str:
         return self.computer.sh(script, check, limit_s=240)
 
-    def start(self) -> None:
-        """Start the effect, or kill and restart it."""
+    def start(self, agent: str = "/mnt/mirror_agent.py") -> None:
+        """Start the effect, or kill and restart it. The agent prefers a package that lies beside it."""
         self.computer.await_up()
         self.sh(f"""
             [ ! -e /run/agent.pid ] || kill -9 $(cat /run/agent.pid)
             cd {CHECKOUT}
             export PYTHONPATH=$PWD
-            .venv/bin/python -u /mnt/mirror_agent.py {self.me} {STORAGE.prefix}.0/24 {PORT} $PWD/vmmgr_hooks/mirror \\
+            .venv/bin/python -u {agent} {self.me} {STORAGE.prefix}.0/24 {PORT} $PWD/vmmgr_hooks/mirror \\
                 >>/run/agent.log 2>&1 &
             echo $! >/run/agent.pid
         """)

@@ -42,6 +42,7 @@ def test_the_running_mirrors_have_the_new_options_and_no_stale_permit(upgraded):
     for node in upgraded.nodes:
         assert node.sh("drbdsetup show").count("call-local-io-error") == len(upgraded.scribes)
         assert not node.sh(PERMITS)
+        upgraded.wait_for(lambda node=node: node.sh("drbdsetup show").count("6433") == len(upgraded.scribes), "large logs")
 
 
 def test_the_only_current_disk_dies_under_an_idle_guest(upgraded):
