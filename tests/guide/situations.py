@@ -76,7 +76,7 @@ SITUATIONS = {
     "corolistener arm --dry-run": Situation(DISARMED, exact=False),
     "corolistener arm": Situation(DISARMED),
     # planned work
-    "drain n2$|drain NODE$": Situation(then=ON_N1),
+    "drain n2$|drain NODE( --timeout 1h)?$": Situation(then=ON_N1),
     "maintenance n2 off": Situation(DRAINED, ON_N2),
     "n1# corolistener node remove n3": Situation("kill n3; advance 20s", only=MIRRORED),
     "node remove n3": Situation("add n1 172.31.224.3; advance 5s", only=SHARED),

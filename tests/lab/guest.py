@@ -8,7 +8,7 @@ It needs 16 MiB of memory, no download, 0.1 s to boot and 0.5 % of a processor c
     12  u32      count: rises by one eight times a second, on whichever node the guest runs
 
 The guest turns itself off when ACPI's power button is pressed (`virsh shutdown`). This works only with the machine type "pc".
-The disk should be on IDE, because the firmware's access to a virtio disk needs ten times as much processor time.
+It boots from any bus. The lab prefers IDE, because the firmware's access to virtio needs ten times as much processor time.
 """
 
 import struct

@@ -38,4 +38,4 @@ def test_a_backup_from_another_node() -> None:
         typist.words["/srv/backup"] = SHARED
         (command,) = manual.commands("backups", "Back up from another node")
         assert "Finished successfully" in typist.type(f"HOME={HOME} {command}", on=n2)
-        assert (made.cluster.storage.directory / "once/hda.copy.data").stat().st_size
+        assert (made.cluster.storage.directory / "once/vda.copy.data").stat().st_size

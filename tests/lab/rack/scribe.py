@@ -2,7 +2,7 @@
 
 Twice a second, the guest reads the count of lab/guest from its disk, adds one, and writes it. Once that is acknowledged,
 the guest sends the count to its serial port, which QEMU forwards over CONTROL. So a count that is reported twice was lost.
-The guest drives the disk itself, because the firmware would spin while a write waits, and give it up after 32 s.
+The guest drives its virtio disk itself, because the firmware would spin while a write waits.
 """
 
 import socket
@@ -26,28 +26,41 @@ CALM = (
 WROTE, BOOTED, FAILED = 0x80, 0x81, 0x82
 """The last byte of each report. WROTE follows the count: three bytes of seven bits, the lowest first."""
 CODE = bytes.fromhex(
-    "fa 31c0 8ed8 8ec0 8ed0 bc007c fc"  #  00  cli; segments and stack; cld
-    "c706c001c17c a3c201"  #                   interrupt 8 calls clock
-    "b80a2e e89e00 b80b42 e89800"  #           the RTC interrupts at 4 Hz
-    "b0fb e621 b0fe e6a1"  #                   no other interrupt
-    "ba0206 b80001 ef"  #                      enable the power button
-    "b081 e85100"  #                           say BOOTED
-    "ba0006 ed f6c401 7540"  #             36  next: if the power button was pressed, jump to off
-    "b320 e84800 e86600 7532"  #               order a read; call await; jnz failed
-    "b2f0 f36d 66ff060c7e"  #                  rep insw; inc dword [0x7e0c]
-    "b330 e83500 b2f0 f36f"  #                 order a write; rep outsw
-    "e84f00 751b 668b1e0c7e b103"  #           call await; jnz failed; mov ebx, [0x7e0c]; mov cl, 3
-    "88d8 247f e81900 66c1eb07 e2f3"  #    67  digit: say bl & 0x7f; shr ebx, 7; loop digit
-    "b080 e80e00 ebbb"  #                      say WROTE; jmp next
-    "b082 ebf7"  #                         7b  failed: say FAILED; jmp next
-    "ba0406 b80020 ef f4"  #               7f  off
-    "baf803 ee c3"  #                      87  say: out 0x3f8, al; ret
-    "baf601 b0e0 ee b2f2 b001 ee"  #       8c  order: the first disk on IDE, one sector,
-    "42 ee b000 42 ee 42 ee"  #                which is sector 1;
-    "b2f7 88d8 ee be007e 89f7 b90001 c3"  #    the command in bl; si = di = 0x7e00; cx = 256; ret
-    "fb f4 fa b2f7 ec a880 75f6 a821 c3"  #  ad  await: hlt until the disk is not busy; test its errors; ret
-    "e670 88e0 e671 c3"  #                 ba  rtc, as in lab/guest
-    "50 b00c e670 e471 b020 e6a0 e620 58 cf"  # c1  clock, as in lab/guest
+    "fa 31c0 8ed8 8ec0 8ed0 bc007c fc"  #        00  cli; segments and stack; cld
+    "c706c001087d a3c201"  #                         interrupt 8 calls clock
+    "bf0080 b90018 f3ab"  #                          zero 0x8000 to 0xb000, for the queue and the request
+    "b80a2e e8dd00 b80b42 e8d700"  #                 the RTC interrupts at 4 Hz
+    "b0fb e621 b0fe e6a1"  #                         no other interrupt
+    "ba0206 b80001 ef"  #                            enable the power button
+    "66bb00f8ff7f"  #                                ebx: the place before the first PCI device
+    "6681c300080000 e88a00"  #                   3f  scan: go to the next place; call pci
+    "663df41a0110 75ee"  #                           unless that is a virtio disk, jump to scan
+    "b310 e87d00 24fc 89c5"  #                       bp: its first port, of the legacy interface
+    "8d5612 b000 ee b003 ee"  #                      reset it, and announce a driver
+    "8d5608 66b808000000 66ef"  #                    its queue, of 256 entries, is at 0x8000
+    "8d5612 b007 ee"  #                              the driver is ready
+    "be177d bf0080 b91800 f3a5"  #                   copy chain into the queue
+    "fe0608af"  #                                    the request is for sector 1
+    "b081 e84600"  #                                 say BOOTED
+    "ba0006 ed f6c401 7535"  #                   88  next: if the power button was pressed, jump to off
+    "b80003 e84900 7529"  #                          order a read; jnz failed
+    "66ff060c7e"  #                                  inc dword [0x7e0c]
+    "b80101 e83c00 751c"  #                          order a write; jnz failed
+    "668b1e0c7e b90300"  #                           mov ebx, [0x7e0c]; mov cx, 3
+    "88d8 247f e81900 66c1eb07 e2f3"  #          ae  digit: say bl & 0x7f; shr ebx, 7; loop digit
+    "b080 e80e00 ebc6"  #                            say WROTE; jmp next
+    "b082 ebf7"  #                               c2  failed: say FAILED; jmp next
+    "ba0406 b80020 ef f4"  #                     c6  off
+    "baf803 ee c3"  #                            ce  say: out 0x3f8, al; ret
+    "6689d8 baf80c 66ef b2fc 66ed c3"  #         d3  pci: read the register ebx into eax; ret
+    "a200af 88261c80 c60610afff"  #              e0  order: the type in al, the data's flags in ah; no status yet
+    "ff060290 8d5610 31c0 ef"  #                     offer chain once more, and notify the disk
+    "fb f4 fa 803e10af00 78f6 c3"  #                 hlt until there is a status; test it; ret
+    "e670 88e0 e671 c3"  #                      101  rtc, as in lab/guest
+    "50 b00c e670 e471 b020 e6a0 e620 58 cf"  # 108  clock, as in lab/guest
+    "00af000000000000 10000000 0100 0100"  #    117  chain: the request, 16 bytes at 0xaf00
+    "007e000000000000 00020000 0100 0200"  #         the data, 512 bytes at 0x7e00
+    "10af000000000000 01000000 0200 0000"  #         the status, 1 byte at 0xaf10
 )
 
 

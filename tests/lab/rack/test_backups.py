@@ -54,7 +54,7 @@ def restore_grow_and_clone(rack, typist):
     rack.wait_for(lambda: {"shop", "crm"} <= rack.hosts().keys(), "the clones are managed")
     n1.sh(f"qemu-img dd -U if={SHARE}/shop.qcow2 of=/tmp/first count=1; cmp -n 512 /tmp/first /mnt/scribe.img")
     n2.sh("cmp -n 512 /dev/mirror/crm /mnt/scribe.img")
-    assert str(24 << 20) in n1.sh("virsh domblkinfo shop hda | grep Capacity")
+    assert str(24 << 20) in n1.sh("virsh domblkinfo shop vda | grep Capacity")
 
 
 def fail_over(rack):

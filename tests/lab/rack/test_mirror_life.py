@@ -62,7 +62,7 @@ def test_the_life_of_a_disk(story):
     assert "the VM web names it" in refusal(story, "remove web --yes")
     assert volumes(story) == before
     story.rack.run(story.host, "corolistener mirror grow db 32M")
-    assert f"{32 << 20}" in story.peer.sh("virsh domblkinfo db hda | grep Capacity")
+    assert f"{32 << 20}" in story.peer.sh("virsh domblkinfo db vda | grep Capacity")
     story.end()
 
 

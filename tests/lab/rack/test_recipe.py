@@ -44,6 +44,11 @@ def last_restart_s(node):
     return connected - stopped
 
 
+def test_the_guest_boots_from_a_virtio_disk(real):
+    assert real.settle().sh("virsh dumpxml web --xpath //disk/target").split() == ["<target", 'dev="vda"', 'bus="virtio"/>']
+    assert real.witness.counts.starts == 1
+
+
 def test_installation_reboots_and_an_upgrade_raise_no_alarm(real):
     real.await_short_watchdogs()
     assert real.alarms() == []

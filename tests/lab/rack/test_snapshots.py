@@ -6,7 +6,6 @@ The guest of `web` counts in sector 1. QEMU's monitor writes the other data.
 import time
 
 from lab import manual
-from lab.rack import firmware_scribe
 from lab.rack.mirror_recipe import FIRST_PORT, MirrorRecipe
 from lab.rack.scribe import BOOTED, FAILED, WROTE, Scribe
 from lab.rack.test_backups import script
@@ -40,8 +39,6 @@ def count_in(node, path):
 
 def prepare(rack):
     rack.scribes["web"] = Scribe(rack.lab, FIRST_PORT + 12)
-    (rack.lab.directory / "firmware.img").write_bytes(firmware_scribe.image())
-    rack.nodes[0].sh("qemu-img convert -O qcow2 /mnt/firmware.img /root/web.qcow2")
     for node in rack.nodes:
         node.write("/usr/local/sbin/backup-changes", script(CHANGES))
         node.write("/usr/local/sbin/backup-mirrored", script("Back up a mirror"))
@@ -144,8 +141,8 @@ def import_live_and_back_up(rack, typist):
     assert rack.stored(rack.nodes[1], "db") >= acknowledged
     n1.sh("mount --bind /srv/backup /srv/backup")  # it has booted since
     typist.type("backup-mirrored db")
-    assert int(n1.sh("stat -c %s /srv/backup/db/*/hda.qcow2")) < 1 << 20
-    assert count_in(n1, "$(echo /srv/backup/db/*/hda.qcow2)") >= acknowledged
+    assert int(n1.sh("stat -c %s /srv/backup/db/*/vda.qcow2")) < 1 << 20
+    assert count_in(n1, "$(echo /srv/backup/db/*/vda.qcow2)") >= acknowledged
 
 
 def test_the_pages(package):
