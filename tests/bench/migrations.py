@@ -7,11 +7,12 @@ stop on the source to QEMU's resume on the target, as the witness has recorded t
 """
 
 import contextlib
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from lab.cluster import CHECKOUT, Cluster
+from lab.cluster import Cluster
 from lab.node import Node, daemon_argv
 from lab.vm_witness import VmWitness
 
@@ -30,8 +31,10 @@ PAUSE = "the guest's pause in a migration"
 
 
 def run_own_command(node: Node, *words: str) -> None:
-    """Run a command of the release that the node's daemon has."""
-    node.run(["env", f"PYTHONPATH={node.release or CHECKOUT}", *daemon_argv(*words)], timeout=LIMIT_S)
+    """Run a command of the release that the node's daemon has. The launcher would always find this checkout."""
+    program, *arguments = daemon_argv(*words)
+    launch = [program] if node.release is None else [sys.executable, "-I", "-S", f"{node.release}/corolistener/__main__.py"]
+    node.run([*launch, *arguments], timeout=LIMIT_S)
 
 
 class Pair:
