@@ -225,6 +225,8 @@ class PacemakerVms(VmWorld):
     """The same nodes, power switch and witness, with Pacemaker and VirtualDomain."""
 
     VM = "web"
+    diskless_sbd = False
+    """Whether sbd's watchdog replaces the fence agent."""
 
     def __init__(self, homes: Mapping[str, int] = MappingProxyType({VM: 3}), **options: Any) -> None:
         """`homes`: the VMs, each with the id of its node."""
@@ -236,7 +238,7 @@ class PacemakerVms(VmWorld):
             stack.enter_context(self.cluster)
             self.power = stack.enter_context(Power(self.cluster))
             self.witness = stack.enter_context(self.cluster.vm_witness())
-            resources = pacemaker.fence_agent(self.cluster.nodes)
+            resources = "" if self.diskless_sbd else pacemaker.fence_agent(self.cluster.nodes)
             for name in self.homes:
                 self.cluster.storage.create_image(name)
                 definition = f"/etc/libvirt/{name}.xml"
@@ -244,8 +246,8 @@ class PacemakerVms(VmWorld):
                     node.path(definition).write_text(domain_xml(name))
                 resources += pacemaker.vm(name, definition)
             self.cluster.start_hypervisors()
-            pacemaker.install(self.cluster.nodes, resources, self.homes)
-            pacemaker.start_all(self.cluster.nodes)
+            pacemaker.install(self.cluster.nodes, resources, self.homes, self.diskless_sbd)
+            pacemaker.start_all(self.cluster.nodes, self.diskless_sbd)
             self._calm()
             self._stack = stack.pop_all()
         return self

@@ -1,9 +1,11 @@
 """Pacemaker on nodes of the lab, from the packages that `scripts/setup peers` has extracted."""
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from xml.sax.saxutils import quoteattr
 
@@ -15,6 +17,7 @@ UNIT = "pacemaker"
 ID = 64189
 USERS = {"/etc/passwd": f"hacluster:x:{ID}:{ID}::/var/lib/pacemaker:/usr/sbin/nologin\n", "/etc/group": f"haclient:x:{ID}:\n"}
 DIRECTORIES = ("/var/lib/pacemaker", *(f"/var/lib/pacemaker/{each}" for each in ("cib", "pengine", "cores", "blackbox")))
+LOG = "/var/log/pacemaker.log"
 ENVIRONMENT = {"PCMK_logfile": "none", "PCMK_logfacility": "none"}
 # A Pacemaker that panics writes to sysrq-trigger. No namespace confines that file: it would reset the real machine.
 MOUNTS = f"""
@@ -28,6 +31,10 @@ NO_SYSRQ = "echo 1 >/run/sysrq; [ ! -e /proc/sys/kernel/sysrq ] || mount --bind 
 HARMLESS_SBD = ("-w", "/dev/null", "-Z", "-Z")
 """No watchdog device, and an exit instead of a reset."""
 SBD_ENVIRONMENT = ("SBD_PACEMAKER=yes", "SBD_MOVE_TO_ROOT_CGROUP=no", "SBD_SYNC_RESOURCE_STARTUP=no")
+SBD_WATCHDOG_S = 5
+"""sbd's default."""
+SELF_FENCING_S = 2 * SBD_WATCHDOG_S
+"""stonith-watchdog-timeout, as Pacemaker computes it if it is left to choose."""
 PROPERTIES = {
     "transition-delay": "0s",
     "batch-limit": "-1",
@@ -46,8 +53,10 @@ CIB = """\
 <nodes>{nodes}</nodes>
 <resources>{resources}</resources>
 <constraints>{constraints}</constraints>
+<op_defaults><meta_attributes id="operations"><nvpair id="timeout" name="timeout" value="90s"/></meta_attributes></op_defaults>
 </configuration><status/></cib>
 """
+"""The timeout is VirtualDomain's advice for a start and a stop. Pacemaker's 20 s are too short for a busy machine."""
 PRIMITIVE = """\
 <primitive id="{name}" {agent}><instance_attributes id="{name}-options">{options}</instance_attributes>
 <operations><op id="{name}-monitor" name="monitor" interval="{every_s}s"/></operations></primitive>
@@ -100,15 +109,18 @@ def _pairs(owner: str, values: dict[str, str]) -> str:
     return "".join(f'<nvpair id="{owner}-{key}" name="{key}" value={quoteattr(value)}/>' for key, value in values.items())
 
 
-def install(nodes: Sequence[Node], resources: str, homes: Mapping[str, Node]) -> None:
+def install(nodes: Sequence[Node], resources: str, homes: Mapping[str, Node], diskless_sbd: bool = False) -> None:
     """Write the configuration. A resource prefers its node in `homes`, then the first. A fence agent prefers the first."""
     fenced = 'class="stonith"' in resources
+    properties = {**PROPERTIES, "stonith-enabled": str(fenced or diskless_sbd).lower()}
+    if diskless_sbd:
+        properties["stonith-watchdog-timeout"] = f"{SELF_FENCING_S}s"
     wishes = [(name, home, 100) for name, home in homes.items()]
     wishes += [(name, nodes[0], 50) for name in homes]
     if fenced:
         wishes.append(("switch", nodes[0], 100))
     cib = CIB.format(
-        properties=_pairs("cib-bootstrap-options", {**PROPERTIES, "stonith-enabled": str(fenced).lower()}),
+        properties=_pairs("cib-bootstrap-options", properties),
         nodes="".join(f'<node id="{node.nodeid}" uname="{node.name}"/>' for node in nodes),
         resources=resources,
         constraints="".join(
@@ -131,27 +143,48 @@ def install(nodes: Sequence[Node], resources: str, homes: Mapping[str, Node]) ->
             os.chown(node.path(each), ID, ID)
 
 
-def start(node: Node) -> None:
+def start(node: Node, diskless_sbd: bool = False) -> None:
     """Start corosync and Pacemaker on a node that was just powered on."""
     mount(node)
     node.start_corosync(wait=True)
-    node.start(UNIT, ["pacemakerd"], env=ENVIRONMENT)
+    environment = dict(ENVIRONMENT)
+    if diskless_sbd:
+        _run_sbd(node, "-1", str(SBD_WATCHDOG_S))
+        # Pacemaker's unit reads sbd's settings too.
+        environment["SBD_WATCHDOG_TIMEOUT"] = str(SBD_WATCHDOG_S)
+        environment["SBD_SYNC_RESOURCE_STARTUP"] = "no"
+        environment["PCMK_logfile"] = LOG
+    node.start(UNIT, ["pacemakerd"], env=environment)
 
 
 def start_sbd(nodes: Sequence[Node], device: str) -> None:
     """Format the shared disk for sbd, and let sbd watch it, Pacemaker and corosync on each node."""
     nodes[0].run(["sbd", "-d", device, "create"])
     for node in nodes:
-        node.run(["sh", "-ec", NO_SYSRQ])
-        node.run(["env", *SBD_ENVIRONMENT, "sbd", *HARMLESS_SBD, "-d", device, "-n", node.name, "-p", "/run/sbd.pid", "watch"])
+        _run_sbd(node, "-d", device)
 
 
-def start_all(nodes: Sequence[Node]) -> None:
+def _run_sbd(node: Node, *options: str) -> None:
+    """sbd gets a session of its own: if real-time priority is denied, it raises the priority of its whole process group."""
+    node.run(["sh", "-ec", NO_SYSRQ])
+    sbd = ["sbd", *HARMLESS_SBD, *options, "-n", node.name, "-p", "/run/sbd.pid", "watch"]
+    node.run(["setsid", "--wait", "env", *SBD_ENVIRONMENT, *sbd])
+
+
+def self_fencings(nodes: Sequence[Node], target: Node) -> list[int]:
+    """Return when the waits for a node's watchdog ended, wall clock in ns. The fencing history has only whole seconds."""
+    text = "".join(node.path(LOG).read_text() for node in nodes)
+    found = re.findall(rf"(?m)^(\w+ +\d+ [\d:.]+) .* Self-fencing \(\w+\) by {target.name} .* assumed complete", text)
+    times = [datetime.strptime(f"{datetime.now().year} {each}", "%Y %b %d %H:%M:%S.%f") for each in found]
+    return [int(each.timestamp() * 1e9) for each in times]
+
+
+def start_all(nodes: Sequence[Node], diskless_sbd: bool = False) -> None:
     """Start a new cluster so that its last node is not the coordinator (DC), which is elected by age."""
     for node in nodes[:-1]:
-        start(node)
+        start(node, diskless_sbd)
     wait_for(lambda: idle(nodes[0]), "Pacemaker has a DC", every=0.2)
-    start(nodes[-1])
+    start(nodes[-1], diskless_sbd)
 
 
 def idle(node: Node) -> str:

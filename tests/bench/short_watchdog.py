@@ -12,7 +12,7 @@ from bench.figures import Figure
 
 WATCHDOG_MS = 5000
 SETTINGS = f"fencing.isolation_watchdog_ms={WATCHDOG_MS} fencing.restart_ms=4000"
-GOAL_S = 16
+GOAL_S = 14
 LOAD_S = 60
 OUTAGE_S = 25
 """Longer than the lease, the watchdog's timeout, and the time until a boot shows on the console."""
