@@ -12,7 +12,9 @@ import concurrent.futures
 import os
 import sys
 import threading
+from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import TypeVar
 
 from corolistener.host import realtime
@@ -90,6 +92,49 @@ class ThreadLimit:
             raise
         running.add_done_callback(lambda _: self._free.release())
         return await await_shielded(running)
+
+
+class ThreadQueue:
+    """Runs calls like `start_thread`, in their order, on at most `most` threads. A thread ends when no call waits.
+
+    Unlike with ThreadLimit, a waiting call begins without the event loop, which may be busy. Unlike with ThreadPoolExecutor, a
+    call that hangs does not keep the process from exiting.
+    """
+
+    def __init__(self, most: int, urgent: bool = False) -> None:
+        self._most = most
+        self._urgent = urgent
+        self._lock = threading.Lock()
+        self._waiting: deque[Callable[[], None]] = deque()
+        self._threads = 0
+
+    def submit(self, function: Callable[[], T]) -> concurrent.futures.Future[T]:
+        """Return the future of a call. Cancelling it drops the call, unless that has begun."""
+        result: concurrent.futures.Future[T] = concurrent.futures.Future()
+        with self._lock:
+            if self._threads < self._most:
+                start_thread(self._run_waiting_calls, self._urgent)
+                self._threads += 1
+            self._waiting.append(partial(_run_unless_cancelled, function, result))
+        return result
+
+    def _run_waiting_calls(self) -> None:
+        while True:
+            with self._lock:
+                if not self._waiting:
+                    self._threads -= 1
+                    return
+                run = self._waiting.popleft()
+            run()
+
+
+def _run_unless_cancelled(function: Callable[[], T], result: concurrent.futures.Future[T]) -> None:
+    if not result.set_running_or_notify_cancel():
+        return
+    try:
+        result.set_result(function())
+    except BaseException as error:  # noqa: BLE001 - the future passes the exception to the caller
+        result.set_exception(error)
 
 
 def skip_thread_cleanup_at_exit(status: int) -> None:

@@ -20,13 +20,16 @@ from typing import Any, TypeVar
 
 import libvirt
 
-from corolistener.host.threads import run_in_thread
+from corolistener.host.threads import ThreadQueue, run_in_thread
 
 KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
 LINES_WARM = 8
 LINES_MOST = 32
 """Maximum size of the connection pool. libvirtd has only 20 workers for all clients, so more connections would not help."""
+ROUTINE_MOST = 16
+"""Maximum number of threads for labels, resumes and corrections. With slow calls and reads, they still leave connections for
+suspensions."""
 AGENTS_MOST = 3
 """The number of guest agents that are asked for one purpose at a time. libvirt waits without a limit for an agent that hangs.
 Such a call keeps one of its workers, and a suspension must still find one, even if slow calls and reads hang too."""
@@ -126,7 +129,12 @@ async def call_libvirt_with_timeout(limit_s: float, work: Callable[[], T]) -> T:
 
 
 class Lines:
-    """A pool of connections to `uri`. The pool is usable only while the connection for events is alive. All methods block."""
+    """A pool of connections to `uri`. The pool is usable only while the connection for events is alive. All methods block.
+
+    Calls that can be due for all VMs at once share threads: `urgent` for suspensions and stops, `routine` for the others.
+    `urgent` has a thread for each connection, so a call waits there only if it would wait for a connection anyway. The threads
+    belong to the pool, so that calls which hang on a lost pool take none from the next.
+    """
 
     def __init__(self, uri: str, hear: Hear) -> None:
         self._uri, self._hear = uri, hear
@@ -137,6 +145,8 @@ class Lines:
         self._ear: Connection = None
         self._ends: list[Callable[[], object]] = []
         self.kind = ""
+        self.urgent = ThreadQueue(LINES_MOST, urgent=True)
+        self.routine = ThreadQueue(ROUTINE_MOST)
 
     def connect_for_events(self) -> None:
         """Open the connection that receives events. Raises libvirtError, Fault."""

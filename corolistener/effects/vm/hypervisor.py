@@ -323,7 +323,7 @@ class Hypervisor:
         core's release waits for the end of the job, and may be too late."""
         observed = self._sights[name].observed if name in self._sights else None
         if observed is not None and observed.latched and self.lines is not None:
-            renewal = start_thread(wrap_errors_as_fault(partial(sending.renew_latch, self.lines, name)), urgent=True)
+            renewal = self.lines.urgent.submit(wrap_errors_as_fault(partial(sending.renew_latch, self.lines, name)))
             asyncio.wrap_future(renewal).add_done_callback(silence_task_exception)
 
     def on_start_hook(self, name: VmName) -> None:

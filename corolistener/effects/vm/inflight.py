@@ -4,6 +4,7 @@ So a VM is not reliably suspended or stopped while any call that could start or 
 """
 
 import asyncio
+import concurrent.futures
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import partial
@@ -34,7 +35,7 @@ from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import STOPPED_S, Ends
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
-from corolistener.host.threads import await_shielded, run_in_thread, silence_task_exception, start_thread
+from corolistener.host.threads import run_in_thread, silence_task_exception, start_thread
 from corolistener.ids import NodeId, VmName
 
 VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | LatchVm | MigrateVm | ShutDownVm | EditVm | SteerMigration
@@ -55,6 +56,16 @@ class Flight:
     action: VmAction
     call: Call
     task: "asyncio.Future[Outcome]"
+    work: concurrent.futures.Future[Outcome]
+
+    def abandon(self) -> None:
+        """Let the call take no further step. If it still waits for a thread, drop it, unless it suspends or stops the VM.
+
+        Otherwise a suspend would wait for a resume that is queued behind the calls of other VMs.
+        """
+        self.call.given_up.set()
+        if not isinstance(self.action, SuspendVm | StopVm):
+            self.work.cancel()
 
 
 class CallsInFlight:
@@ -153,16 +164,20 @@ class CallsInFlight:
         work: Callable[[], Outcome],
         back: Callable[[], None] = lambda: None,
         slow: bool = False,
+        kills: bool = False,
     ) -> Outcome:
         """Run `work` in a thread, and call `back` when `work` has returned.
 
         Cancellation sets `call.given_up`, but does not stop the thread. At most SLOW_MOST `slow` calls run at once. A slow call
-        counts toward this limit until the call returns, even after a cancellation.
+        counts toward this limit until the call returns, even after a cancellation. A call that `kills` a process needs no
+        libvirt for that, so it must not wait for a thread that hangs in libvirt.
         """
         if slow:
             await self._slow.acquire()
-        task = asyncio.wrap_future(start_thread(wrap_errors_as_fault(work), urgent=isinstance(action, SuspendVm)))
-        name, flight = vm_name_of_action(action), Flight(action, call, task)
+        begun = self._begin_work(action, call.lines, wrap_errors_as_fault(work), alone=slow or kills)
+        task = asyncio.wrap_future(begun)
+        name = vm_name_of_action(action)
+        flight = Flight(action, call, task, begun)
         self._air.setdefault(name, []).append(flight)
 
         def on_call_returned(_: object) -> None:
@@ -180,11 +195,28 @@ class CallsInFlight:
             self._landed(name)
 
         task.add_done_callback(on_call_returned)
+        task.add_done_callback(silence_task_exception)
         try:
-            return await await_shielded(task)
+            await asyncio.wait({task})
         except asyncio.CancelledError:
-            call.given_up.set()
+            flight.abandon()
             raise
+        if task.cancelled():
+            raise EffectError(type(action).__name__, "given up")
+        return task.result()
+
+    def _begin_work(
+        self, action: VmAction, lines: Lines, work: Callable[[], Outcome], alone: bool
+    ) -> concurrent.futures.Future[Outcome]:
+        """Pass the work to shared threads, or to a thread of its own if it must run `alone`.
+
+        The retry of a call that still runs gets its own thread too. Otherwise one VM that hangs would take all shared threads.
+        """
+        earlier = self._air.get(vm_name_of_action(action), ())
+        if alone or any(type(each.action) is type(action) and each.work.running() for each in earlier):
+            return start_thread(work, urgent=isinstance(action, SuspendVm))
+        threads = lines.urgent if isinstance(action, SuspendVm | StopVm) else lines.routine
+        return threads.submit(work)
 
     def _log_aborted_jobs(self, action: VmAction, call: Call) -> None:
         """Log the aborted jobs, also if the action has failed. libvirt tells their users only that they were cancelled."""
@@ -204,7 +236,7 @@ class CallsInFlight:
         """Abandon the VM's other calls, and repeat the suspend until none is in flight that could resume the VM."""
         name = action.name
         for each in self._air.get(name, ()):
-            each.call.given_up.set()
+            each.abandon()
         while True:
             # Wait for the end of an aborted migration, because libvirt resumes the VM at that point.
             risky = self._other_calls_of_kind(name, call, ResumeVm, *([MigrateVm] if self._driver.kind.aborts else []))
@@ -221,7 +253,7 @@ class CallsInFlight:
         """Abandon the VM's other calls, and repeat the stop until none is in flight that could start or resume the VM."""
         name = action.name
         for each in self._air.get(name, ()):
-            each.call.given_up.set()
+            each.abandon()
 
         force = not self._stranded(name)
         at_once = force and self._loses_mirror(action)
@@ -241,8 +273,9 @@ class CallsInFlight:
         while True:
             risky = self._other_calls_of_kind(name, call, StartVm, ResumeVm, MigrateVm)
             ends.record_own_stop_request(name)
+            kills = at_once or action.reason is Reason.STORAGE or jobs.is_stopped_by_latched_migration(name)
             outcome = await self._run_tracked_call(
-                action, call, kill_and_destroy, lambda: ends.record_own_stop_request(name, STOPPED_S)
+                action, call, kill_and_destroy, lambda: ends.record_own_stop_request(name, STOPPED_S), kills=kills
             )
             if not risky:
                 return outcome

@@ -7,6 +7,7 @@ end is reported only after a worker has flushed the disks. Until then, the insta
 import asyncio
 import contextlib
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -38,6 +39,10 @@ from corolistener.wire.names import NAMES
 PATIENCE_S = 2.0
 """For this time, the core is not told that a flush is pending."""
 ACTION_S, AGAIN_S = 10.0, 1.0
+WORKERS_MOST = 16
+TURN_S = 0.5
+"""For the same storages, at most WORKERS_MOST workers are younger than TURN_S. An older one may hang on the disk of one VM, and
+must not keep the other VMs waiting."""
 WAITS = "its process has ended, but its last writes wait for the storage"
 RECORD = Codec(tuple[Vm, int, tuple[str, ...]], msgspec.json, NAMES)
 
@@ -82,6 +87,7 @@ class LateWrites:
         self._observe, self._paths_of, self._spawn = observe, paths_of, spawn
         self._hangs = hangs
         self._programs = Programs()
+        self._turns = defaultdict[frozenset[str], asyncio.Semaphore](lambda: asyncio.Semaphore(WORKERS_MOST))
         self._writers: dict[VmName, Writer] = {}
         for file in self._directory.glob("*.json") if self._directory is not None else ():
             with contextlib.suppress(OSError, ValueError):
@@ -184,12 +190,19 @@ class LateWrites:
         timer = asyncio.get_running_loop().call_later(PATIENCE_S, report_lingering_instance)
         try:
             while self._writers.get(name) is writer:
-                if self._hangs(name) or not await self._run_flush_worker(writer.paths):
+                if self._hangs(name) or not await self._flush_in_turn(writer):
                     await asyncio.sleep(AGAIN_S)
                 elif self._writers.get(name) is writer:
                     self._drop_writer_and_report_end(name)
         finally:
             timer.cancel()
+
+    async def _flush_in_turn(self, writer: Writer) -> bool:
+        """Like `_run_flush_worker`, but wait for a turn first, because all VMs can end at once."""
+        async with asyncio.TaskGroup() as tasks, self._turns[writer.vm.storages]:
+            worker = tasks.create_task(self._run_flush_worker(writer.paths))
+            await asyncio.wait({worker}, timeout=TURN_S)
+        return worker.result()
 
     async def _run_flush_worker(self, paths: tuple[str, ...]) -> bool:
         """Run a worker for as long as the storage needs. Return False if the worker has failed."""

@@ -5,7 +5,7 @@ import contextlib
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import libvirt
 
@@ -26,9 +26,10 @@ from corolistener.effects.vm.connections import (
 from corolistener.effects.vm.domain_xml import definition_checksum, extract_rules_element
 from corolistener.effects.vm.inspection import Inspection, Rules, find_domain, inspect_vm
 from corolistener.errors import EffectError
-from corolistener.host.threads import run_in_thread
+from corolistener.host.threads import await_shielded
 from corolistener.ids import NodeId, VmName
 
+T = TypeVar("T")
 CALL_S = 15.0
 BEHIND_S = 2.0
 """After a pause of this length, the guest's clock is set."""
@@ -147,7 +148,7 @@ class Upkeep:
         """Restore the rules of a definition that was replaced while no daemon ran."""
         with contextlib.suppress(EffectError, LookupError, OSError):
             if lost := extract_rules_element(
-                await call_libvirt_with_timeout(CALL_S, partial(self._definition, row.vm.name, row.vm.definition))
+                await _run_on_shared_thread(lines, partial(self._definition, row.vm.name, row.vm.definition))
             ):
                 await self._log_and_write_rules(lines, inspected, lost)
 
@@ -172,8 +173,8 @@ class Upkeep:
     async def _discard_outdated_memory(self, lines: Lines, name: VmName, generation: int) -> None:
         try:
             with contextlib.suppress(Fault, TimeoutError):  # on failure, this is retried at the next change of the ledger
-                if why := await call_libvirt_with_timeout(
-                    CALL_S, lambda: starting.discard_outdated_memory_by_name(lines, name, generation)
+                if why := await _run_on_shared_thread(
+                    lines, lambda: starting.discard_outdated_memory_by_name(lines, name, generation)
                 ):
                     self._told("vm-memory-discarded", {"vm": name, "why": why})
         finally:
@@ -199,7 +200,13 @@ async def _call_ignoring_failure(
                 work(domain)
 
     with contextlib.suppress(Fault, TimeoutError):
-        await asyncio.wait_for(run_in_thread(wrap_errors_as_fault(find_domain_and_work)), limit_s)
+        await _run_on_shared_thread(lines, find_domain_and_work, limit_s)
+
+
+async def _run_on_shared_thread(lines: Lines, work: Callable[[], T], limit_s: float | None = CALL_S) -> T:
+    """Return the result of a call that can be due for all VMs at once. Raises Fault, or TimeoutError (the call still runs)."""
+    async with asyncio.timeout(limit_s):
+        return await await_shielded(asyncio.wrap_future(lines.routine.submit(wrap_errors_as_fault(work))))
 
 
 def _set_clock(domain: Domain) -> None:

@@ -2,13 +2,13 @@
 
 import contextlib
 from pathlib import Path
-from types import SimpleNamespace
 
 import libvirt
 
 from corolistener.core.protocol.actions import MigrateVm, ResumeVm, StopVm, SuspendVm
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs, operations
+from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.drivers.qemu import Qemu
 from effects.vm.stages import UNTIL
 
@@ -71,7 +71,8 @@ class Libvirt:
         self.version = 9_000_000
         self.meanwhile = {}
         self.sent = []
-        self.lines = SimpleNamespace(borrow_connection=lambda: contextlib.nullcontext(self))
+        self.lines = Lines("", print)
+        self.lines.borrow_connection = lambda: contextlib.nullcontext(self)
         self.call = operations.Call(self.lines, lambda *_: "", Driver())
         constant = {"name": "web", "UUIDString": "u", "ID": 1, "lookupByName": self, "connect": self, "metadata": ""}
         for method, value in (constant | {"controlInfo": [libvirt.VIR_DOMAIN_CONTROL_OK], "undefineFlags": 0}).items():

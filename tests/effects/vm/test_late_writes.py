@@ -1,6 +1,7 @@
 """The end of an instance is reported only when its disk has answered. The disk is a real device whose requests hang."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 from lab import disk
@@ -147,3 +148,32 @@ def test_no_end_is_confirmed_while_a_file_without_a_path_hangs(tmp_path, monkeyp
         assert SHUT_DOWN not in told
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize(("turn_s", "begun"), [(60, late_writes.WORKERS_MOST), (0.01, 50)], ids=["young", "hanging"])
+def test_only_the_workers_that_hang_grow_with_the_vms(monkeypatch, turn_s, begun):
+    monkeypatch.setattr(late_writes, "TURN_S", turn_s)
+    names = [f"vm{number}" for number in range(50)]
+    told, workers = [], []
+
+    async def story():
+        answered = asyncio.Event()
+
+        async def flush(paths):
+            workers.append(paths)
+            return await answered.wait()
+
+        async with asyncio.TaskGroup() as tasks:
+            writes = LateWrites("", told.append, lambda name: [name], tasks.create_task)
+            monkeypatch.setattr(writes, "_run_flush_worker", flush)
+            for name in names:
+                writes.forward_or_hold_back(InstanceChanged(name, ObservedInstance(replace(WEB, name=name), VmState.RUNNING)))
+                writes.forward_or_hold_back(InstanceChanged(name, None, True))
+            try:
+                await eventually(lambda: len(workers) >= begun)
+                assert len(workers) == begun
+            finally:
+                answered.set()
+
+    asyncio.run(story())
+    assert sorted(each.name for each in told if each.instance is None) == sorted(names)

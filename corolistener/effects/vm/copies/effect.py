@@ -42,12 +42,14 @@ from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.host.hypervisor.baseline import checksum_of_files
-from corolistener.host.threads import run_in_thread
+from corolistener.host.threads import ThreadQueue, run_in_thread
 from corolistener.ids import VmName
 
 T = TypeVar("T")
 LOOK_S = 0.5
 TURN_S = 10.0
+THREADS_MOST = 16
+"""Maximum number of threads for actions. A copy can be due for all VMs at once."""
 TIDY_EVERY = 7200
 """After this number of looks, the copies of forgotten VMs are examined."""
 
@@ -72,6 +74,7 @@ class BelongingsEffect:
         self._definition = definition
         self._fetch = fetch
         self._stamps: dict[str, list[local_files.Stamp]] = {}
+        self._threads = ThreadQueue(THREADS_MOST)
         self._locks = defaultdict[str, threading.Lock](threading.Lock)
         """One for each VM, because the thread of an action that has timed out goes on."""
 
@@ -173,7 +176,7 @@ class BelongingsEffect:
         def read_places() -> Mapping[Kind, Place]:
             return copied_places(domain_xml.parse_content(self._definition(vm.name, vm.definition).decode()), rules)
 
-        return self._make_vm_files(vm.name, vm.uuid, await run_in_thread(read_places))
+        return self._make_vm_files(vm.name, vm.uuid, await asyncio.wrap_future(self._threads.submit(read_places)))
 
     def _make_vm_files(self, name: VmName, uuid: str, places: Mapping[Kind, Place]) -> VmFiles:
         loop = asyncio.get_running_loop()
@@ -230,7 +233,7 @@ class BelongingsEffect:
                 lock.release()
 
         try:
-            return await run_in_thread(wrap_errors_as_fault(work_under_lock))
+            return await asyncio.wrap_future(self._threads.submit(wrap_errors_as_fault(work_under_lock)))
         except OSError as error:
             raise EffectError("copy", files.describe_error(error, self._directory)) from None
         except (Fault, ElementTree.ParseError) as error:
