@@ -1,13 +1,16 @@
 """Cost against size, by counts: the simulator part of scripts/bench with small clusters. No time is checked."""
 
+import itertools
 from collections import Counter
 
 import pytest
 
 from bench import swarm
 from corolistener.core import steps
+from corolistener.core.protocol.actions import MarkVm
 from corolistener.core.recovery import adoption
 from corolistener.core.vms import inventory, reconciler, rogues
+from corolistener.sim.machine.hypervisor import Hypervisor
 
 WORK = (
     (steps, "run_pass"),
@@ -39,6 +42,18 @@ def test_three_times_the_vms_cost_at_most_linearly_more_and_no_more_passes() -> 
     assert len(few) == len(WORK) + 1
     assert {name: (few[name], many[name]) for name in few if many[name] > 3 * 1.2 * few[name]} == {}
     assert many["run_pass"] < 1.5 * few["run_pass"]
+
+
+def test_labels_that_are_written_one_by_one_cost_no_pass_each(monkeypatch: pytest.MonkeyPatch) -> None:
+    schedule, turns = Hypervisor._schedule_job_end, itertools.count()
+
+    def schedule_in_turn(hypervisor, name, job):
+        delay_ms = 50 * next(turns) if isinstance(job.action, MarkVm) else 0
+        hypervisor.heap.after(delay_ms, lambda: schedule(hypervisor, name, job))
+
+    monkeypatch.setattr(Hypervisor, "_schedule_job_end", schedule_in_turn)
+    counts = counted(300)
+    assert counts["run_pass"] < 300 * 3, "fewer than one for each label and node"
 
 
 def test_the_traffic_for_one_more_vm_does_not_depend_on_the_others() -> None:

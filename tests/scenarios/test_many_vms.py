@@ -12,7 +12,7 @@ from corolistener.core.model.reports import MISSED, Inventory, InventoryChange
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import Delivered, Departure
 from corolistener.core.protocol.messages import Definitions, Hello
-from corolistener.core.vms import inventory, unlisted
+from corolistener.core.vms import inventory, reconciler, unlisted
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs import seeds
 from corolistener.sim.world.options import GIB, STORAGE
@@ -136,6 +136,18 @@ def test_a_node_that_was_away_asks_for_many_definitions_without_pauses() -> None
     made.power_on(N3)
     made.pass_time(5000)
     assert len(made.machines[N3].memory.definitions) == 130
+
+
+def test_the_definitions_of_other_vms_cause_no_look_at_the_own_instances(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = crowded(3)
+    s = state(made, N3)
+    made.pass_time(1000)
+    examined = []
+    monkeypatch.setattr(reconciler, "_reconcile_instance", lambda s, name, *_: examined.append(name))
+    s.definitions.on_disk.add((VmName("other"), "checksum"))
+    reconciler.reconcile_instances(s, made.clock(N3))
+    assert s.instances.vms
+    assert not examined
 
 
 def test_a_node_that_dies_in_a_burst_loses_no_adopted_vm() -> None:

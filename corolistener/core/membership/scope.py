@@ -51,6 +51,11 @@ class Pace:
         if count and self.drained_at == full:
             self.burst_until = Instant(now + BURST_MS)
 
+    def prolong_burst(self, now: Instant) -> None:
+        """Let a burst go on, if there is one. The labels of its VMs may be written more slowly than a burst begins."""
+        if now < self.burst_until:
+            self.burst_until = Instant(now + BURST_MS)
+
     def postpone_pass(self) -> None:
         """Leave the work of an event to the next pass of the burst."""
         self.due, self.last_pass_was_idle = min(self.due or self.batch_at, self.batch_at), False

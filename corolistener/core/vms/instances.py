@@ -104,8 +104,9 @@ class Instances:
         self.explained += self.turn - since
         self.restless.update(names)
 
-    def request_reconcile(self) -> None:
-        """Request a reconcile pass for the instances that are not at rest."""
+    def request_reconcile(self, *names: VmName) -> None:
+        """Request a reconcile pass for these instances, and those that are not at rest."""
+        self.restless.update(names)
         self.turn += 1
         self.explained += 1
 

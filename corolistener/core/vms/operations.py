@@ -116,7 +116,9 @@ def on_operation_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: In
     arrivals.on_operation_finished(s, instance.vm.name, outcome)
     emigration.on_operation_finished(s, instance, outcome)
     image_locks.excuse_start_failed_on_lock(s, instance, outcome, now)
-    s.instances.request_reconcile()  # an instance with an operation in flight is not at rest
+    s.instances.request_reconcile(instance.vm.name)
+    if instance.operation is Operation.MARK:
+        s.pace.prolong_burst(now)
     name, code = instance.vm.name, DONE.get(instance.operation)
     if outcome.result is Result.DONE:
         repeated = code is NoteCode.VM_SHUT_DOWN and instance.shutdown is not None and instance.shutdown.presses > 1

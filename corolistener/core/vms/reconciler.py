@@ -175,7 +175,6 @@ class CommonInputs(NamedTuple):
     own_rows_committed: int
     own_rows_stored: bool
     panic: bool
-    stored_definitions: int
     sweeping_definitions: bool
     astray: frozenset[int]
     mirrors_turn: int
@@ -197,6 +196,7 @@ class ReconcileInputs(NamedTuple):
 
     common: CommonInputs
     instances_turn: int
+    stored_definitions: int
     waiting: WaitingInputs | None
 
 
@@ -228,6 +228,7 @@ def reconcile_instances(s: VmsScope, now: Instant) -> None:
     inputs = ReconcileInputs(
         common=common,
         instances_turn=instances.turn,
+        stored_definitions=len(s.definitions.on_disk),
         waiting=_waiting_inputs(s, upto, now) if instances.waiting else None,
     )
     changed = instances.looked.update_if_changed(inputs)
@@ -263,7 +264,6 @@ def _common_inputs(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Inst
         own_rows_committed=min(upto, instances.upto),
         own_rows_stored=replication.is_stored(s, instances.upto),
         panic=s.replica.ledger.panic is not None,
-        stored_definitions=len(s.definitions.on_disk),
         sweeping_definitions=s.definitions.sweeping is not None,
         astray=s.hold.report.drift_of(s.me).astray,
         mirrors_turn=s.mirrors.turn,
@@ -383,11 +383,13 @@ def _reconcile_named(s: VmsScope, names: set[VmName], given: Conditions, now: In
 
 
 def _is_at_rest(s: VmsScope, instance: Instance) -> bool:
-    """Return True if the instance is where it is placed, runs or does not exist, and waits at most for its turn to start."""
+    """Return True if the instance is where it is placed, runs or does not exist, and waits at most for its turn to start,
+    or for its label. All VMs of an adoption wait for their labels at once."""
     row = s.replica.ledger.row_of(instance.vm)
     stays = row is not None and row.node == s.me and row.to == NO_NODE
     plain = instance.state is VmState.RUNNING or not instance.may_exist
-    busy = instance.ticket is not None or instance.transfer is not None or instance.migrating
+    operates = instance.ticket is not None and instance.operation is not Operation.MARK
+    busy = operates or instance.transfer is not None or instance.migrating
     return stays and plain and not busy and not _instance_recheck_times(s, instance)
 
 

@@ -81,6 +81,8 @@ class Guarded:
         return tuple(sorted({name for disk in disks for name in self._users.get(disk, ())}))
 
     def _write_managed_list(self, wanted: dict[VmName, Key]) -> None:
+        if self._wanted is not None and self._wanted is not wanted:
+            return  # a newer list waits for this thread
         disks, users, unread = dict[tuple[VmName, str], tuple[str, ...]](), dict[str, tuple[VmName, ...]](), False
         for name, (_, definition) in wanted.items():
             key = name, definition
