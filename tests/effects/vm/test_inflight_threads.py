@@ -47,6 +47,8 @@ class Crowded(Node):
             await eventually(lambda: len(self.threads) >= threads, limit_s=LIMIT_S)
             async with asyncio.timeout(LIMIT_S):
                 yield
+        except TimeoutError:
+            raise AssertionError("a call waits for those of other VMs") from None
         finally:
             self.answered.set()
             await asyncio.gather(*tasks)
