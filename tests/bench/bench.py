@@ -17,9 +17,11 @@ from lab.rack import rack
 from sim.runs.large import opens_within, started
 
 from bench import (
+    adoption,
     at_rest,
     belongings,
     clients,
+    commands,
     database,
     defaults,
     disk,
@@ -27,6 +29,7 @@ from bench import (
     history,
     install,
     loss,
+    migrations,
     mirror_writes,
     mirrors,
     monitor,
@@ -35,10 +38,12 @@ from bench import (
     peers,
     place,
     planner,
+    power_loss,
     repairs,
     short_watchdog,
     storage,
     swarm,
+    ten_vms,
     trials,
     vms,
     xapi,
@@ -227,6 +232,16 @@ PARTS = {
         lambda b: defaults.figures(b.turns(peers.ROUNDS), b.progress),
         (*WITH_VMS, *WITH_PEERS),
     ),
+    "peers/power-loss": Part(
+        "a power loss without a fence agent, against the last release and Pacemaker with sbd",
+        lambda b: power_loss.figures(b.turns(peers.ROUNDS), b.progress),
+        (*WITH_VMS, *WITH_PEERS),
+    ),
+    "peers/ten-vms": Part(
+        "the failover of ten VMs, against the last release and Pacemaker",
+        lambda b: ten_vms.figures(b.turns(peers.ROUNDS), b.progress),
+        (*WITH_VMS, *WITH_PEERS),
+    ),
     "peers/at-rest": Part(
         "the cost of a node with VMs at rest, against the last release and Pacemaker",
         lambda b: at_rest.figures(b.turns(at_rest.ROUNDS), b.quick, b.progress),
@@ -243,6 +258,21 @@ PARTS = {
     "vms/moves": Part("30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/suspend": Part("30 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
+    "vms/migrations": Part(
+        "`vm migrate` and `drain`, against the last release and plain virsh",
+        lambda b: migrations.figures(b.turns(migrations.ROUNDS), b.progress),
+        WITH_VMS,
+    ),
+    "vms/adoption": Part(
+        "1,000 VMs of libvirt's test driver on three daemons",
+        lambda b: adoption.figures(b.turns(adoption.ROUNDS), b.progress),
+        WITH_VMS,
+    ),
+    "commands": Part(
+        "the processor time of commands, against the last release",
+        lambda b: commands.figures(b.turns(commands.ROUNDS), b.progress),
+        WITH_VMS,
+    ),
     "heap": Part(
         "Python's heap at rest, for two hours", lambda b: heap.figures(b.turns(heap.ROUNDS), b.quick, b.progress), WITH_VMS
     ),
@@ -263,7 +293,7 @@ PARTS = {
         (rack.cannot,),
     ),
     "storage/mirror-writes": Part(
-        "writes to a mirror, against a hand-made DRBD",
+        "writes to a mirror, against a hand-made DRBD and a plain volume",
         lambda b: mirror_writes.figures(b.turns(mirror_writes.ROUNDS), b.progress),
         (rack.cannot,),
     ),
@@ -356,7 +386,7 @@ def lines(bench: Bench) -> Iterator[str]:
 
 def parser() -> argparse.ArgumentParser:
     """Return the parser of the command line."""
-    listed = "parts:" + "".join(f"\n  {name:18}{part.about}" for name, part in PARTS.items())
+    listed = "parts:" + "".join(f"\n  {name:23}{part.about}" for name, part in PARTS.items())
     top = argparse.ArgumentParser("scripts/bench", None, __doc__, listed, formatter_class=argparse.RawDescriptionHelpFormatter)
     top.add_argument(
         "parts",

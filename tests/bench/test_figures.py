@@ -115,7 +115,8 @@ def test_a_peer_that_fails_is_left_out() -> None:
 
 def test_the_choice_of_parts() -> None:
     assert {name: part.rounds for name, part in chosen(["vms/kill:2", "list"]).items()} == {"list": None, "vms/kill": 2}
-    assert list(chosen(["peers"])) == [f"peers/{each}" for each in ("address", "vm", "defaults", "at-rest", "rest", "load")]
+    peers = ("address", "vm", "defaults", "power-loss", "ten-vms", "at-rest", "rest", "load")
+    assert list(chosen(["peers"])) == [f"peers/{each}" for each in peers]
     assert chosen(["all", "vms:2"]).keys() == chosen([]).keys() == PARTS.keys()
     for word in ("takeoff", "vms:0", "vms:", "vms:x", "all:2"):
         with pytest.raises(ValueError, match=word):
