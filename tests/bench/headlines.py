@@ -9,18 +9,24 @@ import tomllib
 from pathlib import Path
 
 LAUNCH = "power loss → QEMU is launched on the other host"
+RUNS = "power loss → the VM runs"
 VM = "node killed → its VM runs"
+ALL_RUN = "node killed → its ten VMs run elsewhere"
 MEMORY = "memory at rest"
 CPU = "CPU at rest"
 WAKE_UPS = "wake-ups at rest"
 TEN_VMS = "ten VMs"
 ONE_VM = "one VM"
 RECIPE = "storage/readme"
+POWER_LOSS = "peers/power-loss"
 DEFAULTS = "peers/defaults"
+MANY_LOST = "peers/ten-vms"
 AT_REST = "peers/at-rest"
 HEADLINES = {
     RECIPE: (LAUNCH,),
+    POWER_LOSS: (f"{RUNS}, defaults", f"{RUNS}, equal timers"),
     DEFAULTS: (VM,),
+    MANY_LOST: (ALL_RUN,),
     AT_REST: (f"{CPU}, {TEN_VMS}", f"{CPU}, {ONE_VM}", f"{MEMORY}, {TEN_VMS}"),
 }
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from lab.machine import CHECKOUT
 
-from bench import place
+from bench import migrations, place
 from bench.figures import Row
-from bench.headlines import AT_REST, CPU, DEFAULTS, HEADLINES, LAUNCH, RECIPE, TEN_VMS, WAKE_UPS
+from bench.headlines import AT_REST, CPU, HEADLINES, LAUNCH, RECIPE, TEN_VMS, WAKE_UPS
 from bench.peers import OURS, PACEMAKER
 from bench.place import Run
 
@@ -23,9 +23,18 @@ LEAST_ROUNDS = 5
 
 PROGRAMS = (OURS, PACEMAKER)
 OF_RECIPE = (RECIPE, LAUNCH)
-COMPARED = tuple((part, what) for part in (DEFAULTS, AT_REST) for what in HEADLINES[part])
+COMPARED = tuple((part, what) for part, names in HEADLINES.items() if part != RECIPE for what in names)
 DETAILS = ((AT_REST, f"{CPU}, of which corosync, {TEN_VMS}"), (AT_REST, f"{WAKE_UPS}, {TEN_VMS}"))
-SHOWN = (OF_RECIPE, *((part, f"{what}: {program}") for part, what in (*COMPARED, *DETAILS) for program in PROGRAMS))
+MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migrations.PAUSE, migrations.DRAIN))
+MOVERS = (OURS, migrations.PLAIN)
+WRITES = (("storage/mirror-writes", "time of a random write"),)
+DEVICES = ("mirror", "plain volume")
+SHOWN = (
+    OF_RECIPE,
+    *((part, f"{what}: {program}") for part, what in (*COMPARED, *DETAILS) for program in PROGRAMS),
+    *((part, f"{what}: {mover}") for part, what in MOVES for mover in MOVERS),
+    *((part, f"{what}: {device}") for part, what in WRITES for device in DEVICES),
+)
 
 
 class RefusedError(Exception):
@@ -45,15 +54,14 @@ def _table(heads: Sequence[str], rows: Sequence[Sequence[str]], numbers: range) 
     return "".join(f"| {' | '.join(row)} |\n" for row in (heads, rule, *rows))
 
 
-def compared(runs: Runs, wanted: Sequence[Key]) -> str:
-    """Return the medians, with a column for each program. A figure without a program in its name is ours."""
+def compared(runs: Runs, wanted: Sequence[Key], sides: tuple[str, str] = PROGRAMS) -> str:
+    """Return the medians, with a column for each of two sides."""
     rows = []
     for part, what in wanted:
-        ours = find(runs, (part, f"{what}: {OURS}")) or find(runs, (part, what))
-        theirs = find(runs, (part, f"{what}: {PACEMAKER}"))
-        if ours:
-            rows.append([f"{what} ({ours.unit})", ours.median, theirs.median if theirs else ""])
-    return _table(["", *PROGRAMS], rows, range(1, len(PROGRAMS) + 1))
+        ours, theirs = (find(runs, (part, f"{what}: {side}")) for side in sides)
+        if ours and theirs:
+            rows.append([f"{what} ({ours.unit})", ours.median, theirs.median])
+    return _table(["", *sides], rows, range(1, 3))
 
 
 def listed(runs: Runs, key: Key) -> str:
@@ -87,9 +95,11 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     page = {
         "A failover": listed(runs, OF_RECIPE),
         "Against Pacemaker": compared(runs, (*COMPARED, *DETAILS)),
+        "Migrations": compared(runs, MOVES, MOVERS),
+        "Writes to a mirror": compared(runs, WRITES, DEVICES),
         "Measure it yourself": origins(runs),
     }
-    readme = {"Figures": compared(runs, (OF_RECIPE, *COMPARED))}
+    readme = {"Figures": compared(runs, COMPARED)}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():

@@ -35,12 +35,12 @@ from lab.texts import Listed, encrypted_conf
 from bench import defaults, pacemaker, stamps
 from bench.contenders import PacemakerVms
 from bench.figures import Figure
+from bench.headlines import RUNS
 from bench.peers import OURS, PACEMAKER, RELEASED, Progress, against, each_of
 from bench.stamps import MS
 from bench.vm_scene import VmWorld
 from bench.vms import ORDINARY
 
-RUNS = "power loss → the VM runs"
 PROOF = "power loss → proof"
 GOAL = 0.92
 APART_S = 3.5

@@ -15,6 +15,7 @@ from lab.waiting import wait_for
 from bench import defaults, pacemaker
 from bench.contenders import CorolistenerVms, PacemakerVms
 from bench.figures import Figure
+from bench.headlines import ALL_RUN
 from bench.peers import OURS, PACEMAKER, RELEASED, Match, Progress, against, each_of
 from bench.stamps import MS
 from bench.vm_scene import LIMIT_S, REST_S
@@ -22,7 +23,6 @@ from bench.vms import ORDINARY
 
 COUNT = 10
 EVEN = (COUNT // 2, COUNT // 2)
-ALL_RUN = "node killed → its ten VMs run elsewhere"
 
 
 def lose_ten_vms(world: CorolistenerVms) -> float:
