@@ -90,7 +90,8 @@ def _isolation_suitability(vms: Vms) -> Iterator[bool]:
 
 def predict_announcement(settings: Settings, timing: Timing, watchdog_ms: int) -> Known:
     """Return the timeouts that a daemon would announce on this machine."""
-    later = () if would_use_ipmi(settings.fencing.watchdog_device, settings.fencing.watchdog_module) else (overlap.FIELD,)
+    feeds_slowly = would_use_ipmi(settings.fencing.watchdog_device, settings.fencing.watchdog_module)
+    later = (overlap.FIELD,) if overlap.is_allowed(timing, feeds_slowly) else ()
     return Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=later)
 
 

@@ -31,7 +31,8 @@ def armed_announcement(s: MembershipScope) -> Known:
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
     later = s.watchdog.offer
-    if armed_ms and not s.watchdog.feeds_slowly and s.config.protocol >= OVERLAP_SINCE:  # the simulator plays earlier levels
+    knows_overlap = s.config.protocol >= OVERLAP_SINCE  # the simulator plays earlier levels
+    if armed_ms and knows_overlap and overlap.is_allowed(timing, s.watchdog.feeds_slowly):
         later = (*later, overlap.FIELD)
     if s.config.vms.votes_only:
         later = (*later, VOTES_ONLY)

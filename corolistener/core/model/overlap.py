@@ -6,10 +6,20 @@ late feed. That is so with ipmi_watchdog, and on release 0.7.0, whose row does n
 
 from dataclasses import replace
 
+from corolistener.core.model.config import Timing
 from corolistener.core.model.rows import Known
 
 FIELD = ("overlap", "true")
 """The entry in `Known.later`. It promises that a feed reaches the device within `margin_ms`."""
+
+
+def is_allowed(timing: Timing, feeds_slowly: bool) -> bool:
+    """Return whether a node may announce the overlap.
+
+    A node that is only cut off keeps its image locks for the sum. The others count a lease more, which must cover the grace.
+    Otherwise their starts would fail on these locks.
+    """
+    return not feeds_slowly and timing.grace_ms <= timing.lease_ms
 
 
 def stopped_after_lease_ms(known: Known) -> int:
