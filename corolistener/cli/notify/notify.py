@@ -41,6 +41,7 @@ def run(args: argparse.Namespace) -> int:
     """Return 0 if all receivers have accepted the message. Raises ConfigError, RequestRefused."""
     if args.action == "test":
         return _send_test_message(args.config, args.channel)
+    os.nice(NICE)  # they run just when VMs start or migrate
     if args.action == "deliver":
         return _deliver_from_stdin(args.config)
     return _print_tolerance()
@@ -67,7 +68,6 @@ def _send_test_message(config: str | None, only: str | None) -> int:
 
 def _deliver_from_stdin(config: str | None) -> int:
     job, settings = _decode_stdin(tuple[Job, Notify])
-    os.nice(NICE)
     outcome = receivers.deliver(job.channel, settings, texts.build_message(job, config))
     print(msgspec.json.encode(outcome).decode())
     return int(not outcome.delivered)
