@@ -240,6 +240,11 @@ def test_a_program_that_was_removed_stops_nobody_elses_vm(hook: Path, root: Path
     assert "run `corolistener hooks install` again" in words
 
 
+def test_a_package_that_has_moved_is_still_found(hook: Path, root: Path) -> None:
+    moved = called(hook, WEB, *STARTS[0], COROLISTENER_PYTHON=sys.executable, COROLISTENER_PACKAGE=f"{root}/gone")
+    assert moved == called(hook, WEB, *STARTS[0])
+
+
 @pytest.mark.parametrize("broken", ["daemon", "python", "package"])
 def test_the_refusal_names_a_command_that_allows_the_start(hook: Path, root: Path, broken: str) -> None:
     (root / "bad/corolistener").mkdir(parents=True)
