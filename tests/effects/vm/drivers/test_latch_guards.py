@@ -18,6 +18,7 @@ from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm
 from corolistener.core.protocol.events import LATCHED, UNRESUMABLE
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, operations, sending, settings
+from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.drivers import latch
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inflight import CallsInFlight
@@ -55,7 +56,9 @@ class Guest:
         self.condition = (libvirt.VIR_DOMAIN_RUNNING, 1)
         self.current_job_name = lambda _: ""
         connection = SimpleNamespace(lookupByName=lambda _: self)
-        self.call = operations.Call(SimpleNamespace(borrow_connection=lambda: contextlib.nullcontext(connection)), None, self)
+        lines = Lines("", print)
+        lines.borrow_connection = lambda: contextlib.nullcontext(connection)
+        self.call = operations.Call(lines, None, self)
 
     def name(self):
         return "web"
