@@ -241,6 +241,7 @@ def test_a_program_that_was_removed_stops_nobody_elses_vm(hook: Path, root: Path
 
 
 def test_a_package_that_has_moved_is_still_found(hook: Path, root: Path) -> None:
+    (root / "gone/corolistener/__pycache__").mkdir(parents=True)
     moved = called(hook, WEB, *STARTS[0], COROLISTENER_PYTHON=sys.executable, COROLISTENER_PACKAGE=f"{root}/gone")
     assert moved == called(hook, WEB, *STARTS[0])
 
