@@ -154,7 +154,7 @@ def test_the_checkers_see_a_needless_reset(nodes, monkeypatch):
         hosts.play("advance 20s")
 
 
-@pytest.mark.parametrize(("after", "finding"), [("12s", "may still land"), ("30s", "lives on with a block that leaks")])
+@pytest.mark.parametrize(("after", "finding"), [("10s", "may still land"), ("30s", "lives on with a block that leaks")])
 def test_the_checkers_see_a_leak_that_the_daemon_misses(after, finding, monkeypatch):
     monkeypatch.setattr(stages, "CHECK_MS", 600_000)
     hosts = Isolating()
