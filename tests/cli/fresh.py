@@ -10,6 +10,7 @@ from daemon.serving import STATUS
 from corolistener.cli.hooks import hooks
 from corolistener.effects.keys import certificates, keys
 from corolistener.host import systemd
+from corolistener.host.hypervisor import migration_host
 from corolistener.host.local_node import own_addresses
 
 DISTRIBUTIONS = b"""totem {
@@ -31,6 +32,7 @@ def prepare(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certificates, "PKI", root / "pki")
     (root / "libvirt").mkdir(exist_ok=True)
     monkeypatch.setattr(hooks, "DIRECTORY", str(root / "libvirt/hooks"))
+    monkeypatch.setattr(migration_host, "CONF", root / "qemu.conf")
     monkeypatch.setattr(systemd, "SYSTEMD", root / "no-systemd")
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS)
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import auto_shutdown, fencing, gaps, host, locks, ownership
+from corolistener.cli.checks import auto_shutdown, fencing, gaps, hidden_setting, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
@@ -45,6 +45,7 @@ def build_checks(found: Found) -> list[Check]:
         Check("vms", ownership.check_dynamic_ownership, libvirt_defaults.QEMU_CONF),
         Check("vms", _check_libvirt_guests, "systemd"),
         Check("vms", auto_shutdown.check_settings, libvirt_defaults.QEMU_CONF),
+        Check("vms", hidden_setting.check_migration_host, libvirt_defaults.QEMU_CONF),
         Check("vms", _check_other_vm_managers),
         Check("vms", fencing.check_watchdog, "the watchdog's driver"),
         Check("vms", gaps.check_weak_proofs, "the kernel"),

@@ -4,13 +4,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from corolistener.cli.common import migration_address
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import certificates
 from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
+from corolistener.effects.vm import settings as vm_settings
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
+from corolistener.host.hypervisor import migration_host
 from corolistener.host.local_node import find_own_node_id
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
@@ -24,6 +27,21 @@ def needed_credentials(found: Settings) -> list[Credentials]:
     transport = urlsplit(vms.migrate_uri).scheme.partition("+")[2]
     uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and hypervisor_kind_of(vms.uri).own_files}
     return [each for each in uses if uses[each]]
+
+
+def set_migration_host(found: Settings, document: Document) -> bool:
+    """Put this node's address into qemu.conf if it runs QEMU. Return whether the file has changed. Raises RequestRefused."""
+    if found.vms.uri is None or hypervisor_kind_of(found.vms.uri) is not vm_settings.QEMU:
+        return False
+    return migration_address.write(_own_ring_addresses(document)[0])
+
+
+def has_restarted_driver(opened: bool) -> bool:
+    """Return whether `set_up_certificates`, which has returned `opened`, has restarted the daemon that runs the VMs.
+
+    With modular daemons, it has restarted only virtproxyd.
+    """
+    return opened and certificates.tls_daemon_name() == "libvirtd"
 
 
 def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Document) -> bool:
@@ -52,7 +70,7 @@ def set_up_certificates(found: Settings, key_paths: Sequence[Path], document: Do
 
 
 def renew_for_new_addresses(key_paths: Sequence[Path], me: NodeId, before: bytes, after: bytes) -> None:
-    """Renew our certificates if this node has other ring addresses in the corosync.conf `after` than in `before`.
+    """Renew our certificates and `migration_host` if the corosync.conf `after` gives this node other addresses than `before`.
 
     Raises RequestRefused, ConfigError, EffectError.
     """
@@ -64,6 +82,8 @@ def renew_for_new_addresses(key_paths: Sequence[Path], me: NodeId, before: bytes
         print(f"wrote {each.program}'s certificates for {', '.join(addresses)} in {certificates.PKI}")
         if each == LIBVIRT:
             certificates.reload_in_libvirt()
+    if migration_host.is_ours() and migration_address.write(addresses[0]):
+        migration_address.restart_libvirt_if_idle()
 
 
 def _node_addresses_in(text: bytes, me: NodeId) -> tuple[str, ...]:

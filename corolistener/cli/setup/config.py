@@ -363,7 +363,7 @@ def _run_qdevice(args: argparse.Namespace) -> int:
 
 
 def _run_keygen(args: argparse.Namespace) -> int:
-    from corolistener.cli.common import tls
+    from corolistener.cli.common import migration_address, tls
     from corolistener.cli.setup import rotate, steps
     from corolistener.effects.keys import keys
 
@@ -373,7 +373,14 @@ def _run_keygen(args: argparse.Namespace) -> int:
         found = session.load_settings(args.config)
         if not tls.needed_credentials(found):
             raise RequestRefused("no-vms", "the settings do not enable VM migration over TLS: set [vms] uri first")
-        tls.set_up_certificates(found, steps.key_paths(found), steps.read_corosync_conf(args))
+        document = steps.read_corosync_conf(args)
+        new_address = tls.set_migration_host(found, document)
+        opened = False
+        try:
+            opened = tls.set_up_certificates(found, steps.key_paths(found), document)
+        finally:  # a repetition would find the line, and restart nothing
+            if new_address and not tls.has_restarted_driver(opened):
+                migration_address.restart_libvirt_if_idle()
         return 0
     path = session.load_settings(args.config).cluster.key_file
     supersedes_authkey = os.path.exists(keys.AUTHKEY) and not os.path.exists(path)

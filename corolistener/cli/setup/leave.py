@@ -31,6 +31,7 @@ from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.effects.state import state_lock
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host import files, systemd
+from corolistener.host.hypervisor import migration_host
 from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
@@ -271,6 +272,8 @@ def _forget_plan_lines(args: argparse.Namespace, found: Settings) -> list[str]:
     lines = [f"rename {', '.join(map(str, cluster_files(args, found)))}"]
     if certificates.managed_credentials():
         lines.append("delete the certificates for live migration, and close libvirt's TLS port")
+    if migration_host.is_ours():
+        lines.append(f"remove migration_host from {migration_host.CONF}")
     return [*lines, "delete libvirt's hook, and restore the earlier corosync.conf"]
 
 

@@ -14,6 +14,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, lvm_filter, systemd
+from corolistener.host.hypervisor import migration_host
 from corolistener.settings.schema import Settings
 
 AUTOSTART = Path("/etc/libvirt/qemu/autostart")
@@ -64,6 +65,8 @@ def restore(found: Settings, last: bool) -> None:
     qdevice_client.remove_autostart()
     if lvm_filter.remove():
         print(f"removed the global_filter from {lvm_filter.CONF}")
+    if migration_host.remove():
+        print(f"removed migration_host from {migration_host.CONF}")
     earlier_release = libvirt_defaults.has_earlier_setup_lines()
     libvirt_defaults.restore_ownership()
     if systemd.is_running() and found.vms.uri is not None:

@@ -17,7 +17,7 @@ from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.status import Status
 from corolistener.cli.checks import check, ports, ring
 from corolistener.cli.checks.findings import ERROR, WARNING
-from corolistener.cli.common import modules, session, tls, waiting
+from corolistener.cli.common import migration_address, modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import hooks, vmmanager_link
@@ -36,6 +36,7 @@ from corolistener.effects.vm.settings import QEMU, XEN, hypervisor_kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
 from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
+from corolistener.host.hypervisor import migration_host
 from corolistener.host.threads import start_thread
 from corolistener.host.undo import save_for_restore
 from corolistener.settings import editing, shared
@@ -214,6 +215,7 @@ def vm_plan_lines() -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
+        f"with QEMU, set migration_host in {migration_host.CONF} unless you have set it",
         f"install libvirt's hook in {hooks.DIRECTORY}, and restart libvirt",
     ]
 
@@ -278,6 +280,7 @@ def set_up_or_roll_back(
             ports.refuse_taken(found, read_corosync_conf(args))
         mirroring.hide_from_lvm(found)
         new_hook = found.vms.uri is not None and (hooks.install_libvirt_hook(found, Path(hooks.DIRECTORY)) or hook_may_be_new)
+        new_address = tls.set_migration_host(found, read_corosync_conf(args))
         opened = tls.set_up_certificates(found, key_paths(found), read_corosync_conf(args))
         if systemd.is_running():
             for line in systemd.install_missing_files(shipped_files):
@@ -289,9 +292,12 @@ def set_up_or_roll_back(
         _roll_back(restorers, which, before, opened)
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
-    if systemd.is_running() and new_hook and not opened:
-        systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
-        print("restarted libvirt, so that it finds its hook; VMs keep running")
+    if systemd.is_running() and not tls.has_restarted_driver(opened):
+        if new_hook:
+            systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
+            print("restarted libvirt, so that it finds its hook; VMs keep running")
+        elif new_address:
+            migration_address.restart_libvirt_if_idle()
     link_for_vmmanager()
     originals.unfinished_mark(conf).unlink(missing_ok=True)
 
@@ -340,7 +346,7 @@ def _other_setup_files(shipped_files: Iterable[Path]) -> list[Path]:
     """Return the files that the setup may write besides the configuration: those of libvirt and LVM, units, certificates."""
     certificate_files = [path for each in certificates.ALL if each.first_foreign_file() is None for path in each.paths()]
     hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
-    return [*hook_files, *shipped_files, *certificate_files, lvm_filter.CONF.resolve()]
+    return [*hook_files, *shipped_files, *certificate_files, lvm_filter.CONF.resolve(), migration_host.CONF.resolve()]
 
 
 def _roll_back(
@@ -357,6 +363,8 @@ def _roll_back(
         certificates.disable_libvirt_tls_port()
     for restore in restorers:
         restore()
+    if tls.has_restarted_driver(opened):  # libvirt has read the qemu.conf of the failed setup
+        systemd.restart_running("libvirtd")
     if before is not None:
         systemd.start_formerly_active(before)
 

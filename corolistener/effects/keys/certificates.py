@@ -87,7 +87,7 @@ def enable_libvirt_tls_port() -> str:
 
     Returns the name of the socket unit if this call enabled the unit and restarted libvirt, otherwise "". Raises EffectError.
     """
-    daemon = _tls_daemon_name()
+    daemon = tls_daemon_name()
     unit = f"{daemon}-tls.socket"
     before = systemd.read_unit_states([unit])
     if before.active and before.enabled:
@@ -104,7 +104,7 @@ def reload_in_libvirt() -> None:
     """
     if not systemd.is_running():
         return
-    daemon = _tls_daemon_name()
+    daemon = tls_daemon_name()
     needed = {f"{daemon}.service", f"{daemon}-tls.socket"}
     if systemd.read_unit_states(sorted(needed)).active != needed:
         return
@@ -119,7 +119,7 @@ def reload_in_libvirt() -> None:
 
 def disable_libvirt_tls_port() -> None:
     """Disable libvirt's TLS port, so that libvirt can start without certificates. Raises EffectError."""
-    daemon = _tls_daemon_name()
+    daemon = tls_daemon_name()
     systemd.remove_socket(f"{daemon}.service", f"{daemon}-tls.socket")
 
 
@@ -170,7 +170,8 @@ def _try_handshake(plain: socket.socket, address: str) -> str:
     return "" if accepted else "it refuses this node's certificate"
 
 
-def _tls_daemon_name() -> str:
+def tls_daemon_name() -> str:
+    """Return the daemon that serves libvirt's TLS port. Raises EffectError."""
     proxy, whole = LISTENERS
     return proxy if systemd.read_unit_states(["virtqemud.socket", "virtxend.socket"]).active else whole
 

@@ -17,10 +17,7 @@ STATEMENT = re.compile(rf"[ \t\n]*+(?:{ASSIGNMENT})?[ \t]*(?:#[^\n]*)?(?:[;\n]|\
 def read_string(path: str | os.PathLike[str], name: str) -> str:
     """Return the value of a setting, or '' if it has none or is no string."""
     found = _read_assignments(path).get(name)
-    if found is None or found["string"] is None:
-        return ""
-    quotes = len(TRIPLE) if found["string"].startswith(TRIPLE) else 1
-    return found["string"][quotes:-quotes]
+    return "" if found is None else _string_of(found)
 
 
 def read_number(path: str | os.PathLike[str], name: str, default: int) -> int:
@@ -36,6 +33,21 @@ def has_dynamic_ownership(qemu_conf: str) -> bool:
     return read_number(qemu_conf, "dynamic_ownership", 1) != 0
 
 
+def parse_values(content: bytes) -> dict[str, str] | None:
+    """Return each name that a file sets, with its value or '' if that is no string. Return None if the file is malformed."""
+    assignments = _parse_assignments(content.decode(errors="replace").replace("\r", "\n"))
+    if assignments is None:
+        return None
+    return {name: _string_of(found) for name, found in assignments.items()}
+
+
+def _string_of(assignment: re.Match[str]) -> str:
+    if assignment["string"] is None:
+        return ""
+    quotes = len(TRIPLE) if assignment["string"].startswith(TRIPLE) else 1
+    return assignment["string"][quotes:-quotes]
+
+
 def _read_assignments(path: str | os.PathLike[str]) -> dict[str, re.Match[str]]:
     """Return the first assignment of each name. An unreadable or malformed file sets nothing: libvirt cannot have loaded it."""
     try:
@@ -43,12 +55,16 @@ def _read_assignments(path: str | os.PathLike[str]) -> dict[str, re.Match[str]]:
             text = file.read()
     except OSError:
         return {}
+    return _parse_assignments(text) or {}
+
+
+def _parse_assignments(text: str) -> dict[str, re.Match[str]] | None:
     assignments: dict[str, re.Match[str]] = {}
     position = 0
     while position < len(text):
         statement = STATEMENT.match(text, position)
         if statement is None:
-            return {}
+            return None
         if statement["name"]:
             assignments.setdefault(statement["name"], statement)
         position = statement.end()

@@ -97,6 +97,35 @@ def test_libvirt_finds_the_hook_of_an_interrupted_set_up(
     assert units.restart_running.called == interrupted
 
 
+@pytest.mark.parametrize("modular", [False, True])
+def test_the_daemon_that_runs_the_vms_is_restarted_once(
+    typed: Type, root: Path, daemon: Told, monkeypatch: pytest.MonkeyPatch, modular: bool
+) -> None:
+    """Opening the TLS port restarts libvirtd, or else virtproxyd, which reads neither hooks nor qemu.conf."""
+    daemon.reply, daemon.answer = status(1, master=1, cluster="vms"), token
+    assert typed("init", "--name", "vms", "--address", own_address(), "--vms", "test:///default").status == 0
+    (root / "setup.unfinished").touch()
+    units = create_autospec(steps.systemd)
+    monkeypatch.setattr(steps, "systemd", units)
+    monkeypatch.setattr(steps, "unpackaged_files", dict)
+    monkeypatch.setattr(steps.tls, "set_up_certificates", lambda *_: True)
+    monkeypatch.setattr(steps.certificates, "tls_daemon_name", lambda: "virtproxyd" if modular else "libvirtd")
+    steps.set_up_or_roll_back(argparse.Namespace(config=str(root / "corolistener.toml")), lambda: None, [], corosync=False)
+    assert [call.args for call in units.restart_running.mock_calls] == ([("libvirtd", "virtqemud")] if modular else [])
+
+
+def test_a_failed_set_up_restores_qemu_conf(typed: Type, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        assert own_address() in (root / "qemu.conf").read_text()
+        raise RequestRefused("refused", "no certificates")
+
+    (root / "qemu.conf").write_text("a = 1")
+    (root / "corolistener.toml").write_text((root / "corolistener.toml").read_text() + '[vms]\nuri = "qemu:///system"\n')
+    monkeypatch.setattr(steps.tls, "set_up_certificates", refuse)
+    assert "no certificates" in typed("init", "--name", "vms", "--address", own_address()).err
+    assert (root / "qemu.conf").read_text() == "a = 1"
+
+
 def test_another_name_gets_harmless_advice(typed: Type, root: Path, daemon: Told) -> None:
     daemon.reply, daemon.answer = status(1, master=1), token
     assert typed("init", "--address", own_address()).status == 0

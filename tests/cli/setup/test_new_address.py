@@ -17,6 +17,7 @@ from corolistener.coroconf.rewrite import with_arbiter, with_priorities, with_ve
 from corolistener.coroconf.tree import parse
 from corolistener.effects.keys import certificates, keys
 from corolistener.errors import RequestRefused
+from corolistener.host.hypervisor import libvirt_conf, migration_host
 from corolistener.ids import NodeId
 
 SEED = (Path(__file__).parents[2] / "coroconf/seed.conf").read_bytes()
@@ -86,6 +87,7 @@ def test_the_certificates_follow_the_address(root: Path, monkeypatch: pytest.Mon
     certificates.write_tls_files(certificates.LIBVIRT, [root / "key"], [OLD])
     file = certificates.PKI / certificates.LIBVIRT.certificates[0]
     first = file.read_bytes()
+    migration_host.update(OLD)
     moved = SEED.replace(OLD.encode(), NEW.encode())
     tls.renew_for_new_addresses([root / "key"], NodeId(4), SEED, moved)
     assert file.read_bytes() == first
@@ -93,3 +95,4 @@ def test_the_certificates_follow_the_address(root: Path, monkeypatch: pytest.Mon
     names = x509.load_pem_x509_certificate(file.read_bytes()).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert [str(each.value) for each in names.value] == [NEW]
     assert certificates.managed_credentials() == [certificates.LIBVIRT]
+    assert libvirt_conf.read_string(migration_host.CONF, "migration_host") == NEW

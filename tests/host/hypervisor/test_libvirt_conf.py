@@ -30,8 +30,8 @@ TEXTS = [
 ]
 
 
-def as_libvirt(path):
-    """Return the number `n` or 9, and the string `s` or ''."""
+def as_libvirt(path, name=b"s"):
+    """Return the number `n` or 9, and the string `name` or ''."""
     library = ctypes.CDLL(ctypes.util.find_library("virt") or pytest.skip("needs libvirt"))
     library.virInitialize()
     library.virConfReadFile.restype = ctypes.c_void_p
@@ -39,7 +39,7 @@ def as_libvirt(path):
     number = ctypes.c_int(9)
     string = ctypes.c_char_p()
     library.virConfGetValueInt(conf, b"n", ctypes.byref(number))
-    library.virConfGetValueString(conf, b"s", ctypes.byref(string))
+    library.virConfGetValueString(conf, name, ctypes.byref(string))
     library.virConfFree(conf)
     return number.value, (string.value or b"").decode()
 

@@ -105,6 +105,7 @@ def change_the_address(site: Site) -> None:
     site.typist.type(wait)
     site.whole()
     checked(second)
+    assert f'migration_host = "{second.address}"' in second.path("/etc/libvirt/qemu.conf").read_text()
     migrate("web", second, site.witness)
 
 
