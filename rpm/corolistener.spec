@@ -141,6 +141,8 @@ fi
 %config(noreplace) %{stack}/ha_*
 %{stack}/stack.py
 /usr/share/bash-completion/completions/corolistener
+%dir /usr/share/cockpit
+/usr/share/cockpit/corolistener
 /usr/share/corolistener
 %doc /usr/share/doc/corolistener
 /usr/share/licenses/corolistener

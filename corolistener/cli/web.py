@@ -13,24 +13,27 @@ import re
 import socket
 
 from corolistener.cli.common import run_directory
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
 from corolistener.monitor import access
 
 PORT = 5410
+SOCKET_PATH_MOST = 107
 LIBRARIES = ("jinja2", "markupsafe", "prometheus_client", "tornado")
 
 
 def add_arguments(parser: Parser) -> None:
-    """Add the arguments --listen, --port, --host, --certificate, --key, --token-file and --run-directory."""
+    """Add the arguments --listen, --port, --socket, --host, --certificate, --key, --token-file and --run-directory."""
     add = parser.add_argument
-    add(
+    listen = add(
         "--listen",
         metavar="ADDRESS",
         type=_parse_address,
         default="127.0.0.1",
         help="IP address to listen on (default: 127.0.0.1)",
     )
-    add("--port", metavar="PORT", type=_parse_port, default=PORT, help=f"TCP port (default: {PORT}; 0: any free port)")
+    port = add("--port", metavar="PORT", type=_parse_port, default=PORT, help=f"TCP port (default: {PORT}; 0: any free port)")
+    unix = add("--socket", metavar="PATH", type=_parse_socket_path, help="serve Cockpit's page on this new Unix socket instead")
+    forbid_combination(parser, unix, listen, port)
     add(
         "--host",
         metavar="NAME",
@@ -56,6 +59,12 @@ def _parse_port(text: str) -> int:
     if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:
         raise argparse.ArgumentTypeError(f"expected 0 to 65535, found {text!r}")
     return int(text)
+
+
+def _parse_socket_path(text: str) -> str:
+    if not 0 < len(os.fsencode(text)) <= SOCKET_PATH_MOST:
+        raise argparse.ArgumentTypeError(f"expected a path of 1 to {SOCKET_PATH_MOST} bytes, found {text!r}")
+    return text
 
 
 def _parse_host_name(text: str) -> str:
@@ -88,6 +97,7 @@ def run(args: argparse.Namespace) -> int:
         (*args.host, *(() if local else (socket.gethostname().lower(),))),
         access.read_tls(args.certificate, args.key or args.certificate) if args.certificate is not None else None,
         access.read_token(args.token_file) if args.token_file is not None else b"",
+        args.socket,
     )
     directory = args.run_directory or _find_run_directory(args.config)
     logging.basicConfig(format="corolistener: %(message)s")

@@ -20,13 +20,17 @@ HOST = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+?)\.?)(?::[0-9]{1,5})?")
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """`names`: the host names under which the page is offered, besides localhost. `token` is empty if none is needed."""
+    """`names`: the host names under which the page is offered, besides localhost. `token` is empty if none is needed.
+
+    `socket` is the path of a Unix socket that replaces `address` and `port`.
+    """
 
     address: str
     port: int
     names: Sequence[str] = ()
     tls: ssl.SSLContext | None = None
     token: bytes = field(default=b"", repr=False)
+    socket: str | None = None
 
     def accepts_host(self, host: str, reached: str) -> bool:
         """Return whether a Host header means this server. `reached` is the address that the client has connected to.

@@ -3,12 +3,15 @@
 A tone is `ok`, `idle`, `warn` or `bad`. Each has its own colour and its own symbol.
 """
 
+import shlex
 from collections import defaultdict
 from typing import NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
+from corolistener.answers.status import Status
 from corolistener.answers.vms import Vm
+from corolistener.core.protocol import commands
 from corolistener.diagnosis.problems import node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import NodeFacts, cluster_and_node_facts
@@ -19,6 +22,7 @@ TONES = ("bad", "warn", "ok", "idle")
 """The most urgent tone is first."""
 LEVELS = {"": "ok", "note": "idle", "warning": "warn", "error": "bad", "critical": "bad", "info": "idle"}
 """The tones of the levels of problems and of the log."""
+COCKPIT_PORT = 9090
 
 
 class VmRow(NamedTuple):
@@ -56,7 +60,10 @@ def vm_row(vm: Vm, names: dict[int, str]) -> VmRow:
 
 
 class NodeRow(NamedTuple):
-    """A node with its state in a few words. `used_percent` is the part of its memory that VMs cannot get any more."""
+    """A node with its state in a few words. `used_percent` is the part of its memory that VMs cannot get any more.
+
+    `argument` selects the node in a command. Its id could be the name of another node.
+    """
 
     id: int
     name: str
@@ -65,6 +72,7 @@ class NodeRow(NamedTuple):
     master: bool
     used_percent: int | None
     facts: NodeFacts
+    argument: str
 
 
 def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
@@ -75,8 +83,21 @@ def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)
         state, master = node_text.describe_state(node, status, level), node["id"] == status["master"]
-        found.append(NodeRow(node["id"], names[node["id"]], state, LEVELS[level], master, used, node))
+        (argument,) = shlex.split(commands.node_argument(node["id"], names))
+        found.append(NodeRow(node["id"], names[node["id"]], state, LEVELS[level], master, used, node, argument))
     return found
+
+
+def console_link(vm: Vm, status: Status) -> str:
+    """Return the address of the VM's page in the Cockpit of its host; only the path if that is this host. '' if unknown."""
+    path = f"/machines#/vm?name={quote(vm['name'], safe='', errors='replace')}&connection=system"
+    if vm["node"] == status["node"]["id"]:
+        return path
+    address = next((each["ip"] for each in status["nodes"] if each["id"] == vm["node"]), "")
+    if not address:
+        return ""
+    host = f"[{address}]" if ":" in address else address
+    return f"https://{host}:{COCKPIT_PORT}{path}"
 
 
 def problem_link(problem: Problem, snapshot: Snapshot) -> str:

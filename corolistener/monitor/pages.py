@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import jinja2
 from markupsafe import Markup
@@ -20,7 +20,17 @@ from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
 from corolistener.monitor.timeline import Picture
-from corolistener.text import database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text
+from corolistener.text import (
+    database_text,
+    event_text,
+    health_text,
+    history_text,
+    incident_text,
+    mirror_text,
+    render,
+    vm_text,
+    why_text,
+)
 from corolistener.wire.control.arguments import replace_control_characters
 
 Query = dict[str, list[str]]
@@ -193,9 +203,9 @@ def _format_time_or_date(time: str) -> str:
 
 
 class Pages:
-    """Renders pages. `edition` identifies the static files."""
+    """Renders pages. `edition` identifies the static files. `in_cockpit` adds the buttons that cockpit/commands.js runs."""
 
-    def __init__(self, watcher: Watcher, questions: Questions, edition: str) -> None:
+    def __init__(self, watcher: Watcher, questions: Questions, edition: str, in_cockpit: bool) -> None:
         self._watcher, self._questions, self._fleet = watcher, questions, cluster.Fleet(watcher.snapshot)
         self._templates = jinja2.Environment(
             loader=jinja2.FileSystemLoader(Path(__file__).with_name("templates")),
@@ -206,9 +216,9 @@ class Pages:
             trim_blocks=True,
             lstrip_blocks=True,
         )
-        texts = (database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text, cluster)
-        self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in texts}
-        self._templates.globals |= {"edition": edition, "Picture": Picture}
+        texts = (database_text, event_text, health_text, history_text, incident_text, mirror_text, render, vm_text, why_text)
+        self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in (*texts, cluster)}
+        self._templates.globals |= {"edition": edition, "in_cockpit": in_cockpit, "Picture": Picture}
         self._templates.globals |= {"count_unprotected": count_unprotected, "judge_cluster": judge_cluster}
         self._templates.filters |= {
             "said": _mark_up_commands,
@@ -218,7 +228,7 @@ class Pages:
         }
         self._templates.filters["clock"] = _format_time_or_date
         self._templates.tests["told"] = event_text.is_noteworthy
-        self._templates.filters["quoted"] = lambda text: urlencode({"": text}, errors="replace")[1:]
+        self._templates.filters["quoted"] = lambda text: quote(text, safe="", errors="replace")
         for name in self._templates.list_templates():
             self._templates.get_template(name)
 

@@ -5,9 +5,11 @@ import contextlib
 import hashlib
 import ipaddress
 import logging
+import os
 import signal
+import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +24,8 @@ from corolistener.monitor.snapshot import Watcher
 
 CLIENTS_MOST, CLIENTS_EACH = 128, 32
 """The number of connections: in total, and from one address. Loopback may have all, because tunnels and proxies end there."""
+LOOPBACK = "127.0.0.1"
+"""Both ends of a Unix socket count as this address."""
 HEAD_MOST = 16 * 1024
 SILENCE_S, REUSE_S, LIFE_S = 10.0, 60.0, 90.0
 """A client must send a request within SILENCE_S. It is asked to reconnect after REUSE_S, and is disconnected after LIFE_S."""
@@ -52,7 +56,7 @@ class Server(httpserver.HTTPServer):
         self.streams: dict[iostream.IOStream, tuple[str, float, asyncio.TimerHandle]] = {}
 
     def handle_stream(self, stream: iostream.IOStream, address: tuple[Any, ...]) -> None:
-        peer = address[0]
+        peer = LOOPBACK if stream.socket.family == socket.AF_UNIX else address[0]
         own = 0 if ipaddress.ip_address(peer).is_loopback else sum(each[0] == peer for each in self.streams.values())
         if len(self.streams) >= CLIENTS_MOST or own >= CLIENTS_EACH:
             stream.close()
@@ -77,9 +81,10 @@ class Route(web.RequestHandler):
 
     def prepare(self) -> None:
         stream = self.request.connection.stream  # type: ignore[union-attr]
-        if stream.closed() or not self.access.accepts_host(
-            self.request.headers.get("Host", ""), stream.socket.getsockname()[0]
-        ):
+        if stream.closed():
+            raise web.HTTPError(421)
+        reached = LOOPBACK if self.access.socket else stream.socket.getsockname()[0]
+        if not self.access.accepts_host(self.request.headers.get("Host", ""), reached):
             raise web.HTTPError(421)
         if not self.access.is_authorized(self.request.headers.get("Authorization", "")):
             raise web.HTTPError(401)
@@ -157,14 +162,47 @@ def build_application(access: Access, watcher: Watcher, questions: Questions, me
         [(path, route, {"access": access, "watcher": watcher}) for path, route in routes.items()],
         files=files,
         metrics=metrics,
-        pages=Pages(watcher, questions, edition),
+        pages=Pages(watcher, questions, edition, in_cockpit=access.socket is not None),
         compress_response=True,
         log_function=lambda handler: None,
     )
 
 
+@contextlib.contextmanager
+def _listen_on_port(server: Server, access: Access) -> Iterator[str]:
+    """Yield the address of the page. Raises EffectError."""
+    host = f"[{access.address}]" if ":" in access.address else access.address
+    try:
+        sockets = netutil.bind_sockets(access.port, access.address)
+    except OSError as error:
+        raise EffectError(f"{host}:{access.port}", f"{error.strerror}; choose another --listen or --port") from None
+    server.add_sockets(sockets)
+    yield f"http{'s' if access.tls else ''}://{host}:{sockets[0].getsockname()[1]}/"
+
+
+@contextlib.contextmanager
+def _listen_on_socket(server: Server, path: str) -> Iterator[str]:
+    """Yield the path of a new socket that only this user can open, and remove it afterwards. Raises EffectError.
+
+    Tornado's own function would replace the socket of another program.
+    """
+    with socket.socket(socket.AF_UNIX) as listener:
+        os.fchmod(listener.fileno(), 0o600)  # Linux gives the file this mode, so it is never open to others
+        try:
+            listener.bind(path)
+        except OSError as error:
+            raise EffectError(path, f"{error.strerror or error}; give --socket a new name in an existing directory") from None
+        try:
+            listener.listen()
+            listener.setblocking(False)
+            server.add_socket(listener)
+            yield path
+        finally:
+            Path(path).unlink(missing_ok=True)
+
+
 async def serve(access: Access, run_dir: str, ready: Callable[[str], None]) -> None:
-    """Serve until SIGTERM. `ready` gets the address of the page. Raises EffectError if the port cannot be used."""
+    """Serve until SIGTERM. `ready` gets the address of the page. Raises EffectError if the port or socket cannot be used."""
     logging.getLogger("tornado.general").setLevel(logging.ERROR)  # its lines about invalid requests quote their headers
     watcher = Watcher(run_dir)
     metrics = Metrics(watcher)
@@ -179,19 +217,18 @@ async def serve(access: Access, run_dir: str, ready: Callable[[str], None]) -> N
         body_timeout=SILENCE_S,
     )
     routes.settings["streams"] = server.streams
-    host = f"[{access.address}]" if ":" in access.address else access.address
-    try:
-        sockets = netutil.bind_sockets(access.port, access.address)
-    except OSError as error:
-        raise EffectError(f"{host}:{access.port}", f"{error.strerror}; choose another --listen or --port") from None
-    server.add_sockets(sockets)
-    watching = asyncio.gather(watcher.run(), metrics.run())
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, watching.cancel)
-    ready(f"http{'s' if access.tls else ''}://{host}:{sockets[0].getsockname()[1]}/")
-    try:
-        await asyncio.wait([watching])
-    finally:
-        server.stop()
-        await server.close_all_connections()
+    listening = _listen_on_socket(server, access.socket) if access.socket else _listen_on_port(server, access)
+    with listening as address:
+        watching = asyncio.gather(watcher.run(), metrics.run())
+        loop = asyncio.get_running_loop()
+        loop.add_signal_handler(signal.SIGTERM, watching.cancel)
+        if access.socket:
+            loop.add_signal_handler(signal.SIGHUP, watching.cancel)  # Cockpit 287 sends it when its session ends
+        try:
+            ready(address)
+            await asyncio.wait([watching])
+        finally:
+            server.stop()
+            await server.close_all_connections()
     with contextlib.suppress(asyncio.CancelledError):
         watching.result()

@@ -14,7 +14,7 @@ it writes survives a loss of power. A host is in namespaces like any other machi
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
 `add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "everyday" (also virtinst
-and other tools), "postgresql", "build" (what
+and other tools), "cockpit" (also Cockpit with its page for VMs), "postgresql", "build" (what
 the package's build needs), "readme" (what the README installs), "bridge" (ifupdown), "pcs" (with Pacemaker), or "source"
 (libvirt, and what install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last three do not
 exist.
@@ -158,7 +158,7 @@ class Host(Machine):
             storage = self.directory.with_name("shared")
             storage.mkdir(exist_ok=True)
             (self.directory / "shared").symlink_to(storage)
-        if self._layer in ("vms", "source", "everyday", "firewalls"):
+        if self._layer in ("vms", "source", "everyday", "firewalls", "cockpit"):
             files |= LIBVIRT
         for name, text in files.items():
             self.path(f"/etc/{name}").parent.mkdir(parents=True, exist_ok=True)

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, Self
 
-from lab.machine import LabError, environment
+from lab.machine import LabError, Machine, environment
 from lab.node import Node, daemon_argv
 from lab.waiting import wait_for
 
@@ -49,7 +49,13 @@ def serve_page(node: Node) -> str:
 
 
 class Browser:
-    """One tab. `complaints` collects the errors of scripts, and violations of the Content-Security-Policy."""
+    """One tab. `complaints` collects the errors of scripts, and violations of the Content-Security-Policy.
+
+    With `beside`, the browser is in the network of that machine, and its 127.0.0.1 is the machine's.
+    """
+
+    def __init__(self, beside: Machine | None = None) -> None:
+        self._enter = ["nsenter", "-t", str(beside.init.pid), "-n"] if beside else []
 
     def __enter__(self) -> Self:
         if NO_BROWSER:
@@ -57,7 +63,7 @@ class Browser:
         self._profile, self._read, self._number, self._session = tempfile.mkdtemp(), b"", 0, {}
         self.complaints: list[str] = []
         flags = [*FLAGS, f"--user-data-dir={self._profile}", *["--no-sandbox"] * (os.geteuid() == 0)]
-        argv = ["sh", "-c", 'exec chromium "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", *flags]
+        argv = [*self._enter, "sh", "-c", 'exec chromium "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1', "sh", *flags]
         self._process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         try:
             tab = self.call("Target.createTarget", url="about:blank")

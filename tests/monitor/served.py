@@ -3,6 +3,7 @@
 import asyncio
 import http.client
 import re
+import socket
 import ssl
 import subprocess
 import sys
@@ -92,11 +93,15 @@ class Site:
     def __init__(self, process: subprocess.Popen[str], tls: ssl.SSLContext | None) -> None:
         self.process, self.tls, self.address = process, tls, process.stdout.readline().removeprefix("serving ").strip()
         self.port = urlsplit(self.address).port
-        assert self.port, "the server has not started"
+        assert self.address, "the server has not started"
 
     def get(self, path: str = "/", method: str = "GET", **headers: str) -> Reply:
         kind, options = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
         with closing(kind("127.0.0.1", self.port, timeout=60, **options)) as connection:
+            if self.port is None:
+                connection.sock = socket.socket(socket.AF_UNIX)
+                connection.sock.settimeout(60)
+                connection.sock.connect(self.address)
             connection.request(method, path, headers=headers)
             return Reply(connection.getresponse())
 
@@ -116,9 +121,10 @@ class Site:
 
 
 @contextmanager
-def site(root: Path, *words: str, tls: ssl.SSLContext | None = None) -> Iterator[Site]:
+def site(root: Path, *words: str, tls: ssl.SSLContext | None = None, socket: Path | None = None) -> Iterator[Site]:
     """Run the server. Its log is root/web.log. It must end cleanly on SIGTERM, and must have logged no bug."""
-    argv = [sys.executable, "-m", "corolistener", "web", "--port", "0", "--run-directory", str(root / "run"), *words]
+    listening = ["--socket", str(socket)] if socket else ["--port", "0"]
+    argv = [sys.executable, "-m", "corolistener", "web", *listening, "--run-directory", str(root / "run"), *words]
     with (root / "web.log").open("w") as log, subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=log, text=True) as process:
         try:
             yield Site(process, tls)

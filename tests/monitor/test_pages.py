@@ -4,7 +4,7 @@ import gc
 import re
 import time
 from pathlib import Path
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import pytest
 from lab.page import NO_BROWSER, Browser
@@ -13,7 +13,7 @@ from corolistener import client
 from corolistener.monitor.snapshot import RENEW_S
 from corolistener.monitor.timeline import LANES_MOST, Picture
 
-from .served import Recorded, site
+from .served import Recorded, Reply, site
 
 BEGIN = (
     *("nodes 3", "vms boots=never watchdog=off agents memory=16G", "boot", "settle"),
@@ -21,6 +21,11 @@ BEGIN = (
 )
 HOSTILE = ("<script>alert(1)</script>", '"><img src onerror>', "' autofocus '", "{{7*7}}", "a&b#c?d+e%41", "..", "-x`b`", "дом")
 NAMED = ("/", "/vms", "/node?id=1", "/plan?lose=1")
+COMMANDS = Path(__file__).parents[2] / "cockpit/commands.js"
+
+
+def actions(reply: Reply, subject: str) -> list[str]:
+    return [each["data-action"] for _, each in reply.tags if unquote(each.get("data-subject", "")) == subject]
 
 
 def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
@@ -36,6 +41,15 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
         cluster.play("kill n3", "advance 30s")
         for path in ("/", "/plan?lose=3", "/node?id=3", "/vms"):
             web.shows(path, "unmanaged VMs cannot be listed for n3")
+
+
+def test_the_mirrors_are_listed_with_their_copies(tmp_path: Path) -> None:
+    start = ("nodes 2 device=1", "vms mirrors resync=100s", "boot", "settle", "mirror n1 create disk", "settle")
+    cluster = Recorded(tmp_path, *start, "vm create web on n1 mirrors=disk", "settle")
+    with site(tmp_path) as web, cluster.daemon():
+        web.shows("/vms", "Mirrors: 1 of 1 with two current copies", "disk", "n1 current", "n2 current")
+        cluster.play("fault mirror-cut n1", "advance 15s", "fault-ends mirror-cut n1", "advance 20s")
+        web.shows("/vms", "Mirrors: 0 of 1", "n1 current", "n2 behind")
 
 
 def test_the_overview_follows_a_lost_uplink(tmp_path: Path) -> None:
@@ -109,9 +123,33 @@ def test_names_stay_text(tmp_path: Path) -> None:
         for name in HOSTILE[:3]:
             replies += [web.get(f"{path}={quote(name)}") for path in ("/vm?name", "/vms?name", "/node?id", "/incident?id")]
     for reply in replies:
-        assert [each["src"][:7] for tag, each in reply.tags if tag in ("script", "img")] == ["static/"] * 2
+        assert [each["src"][:7] for tag, each in reply.tags if tag in ("script", "img")] == ["static/"] * 3
         assert not [key for _, each in reply.tags for key in each if key.startswith("on") or key in ("autofocus", "style")]
         assert not {"\u202e", "\x1b"} & set(reply.body)
+
+
+def test_only_cockpit_gets_buttons_and_they_fit_the_state(tmp_path: Path) -> None:
+    odd = (*HOSTILE, "a b", "turn\u202eed")
+    cluster = Recorded(tmp_path, *BEGIN, "vm stop big", "order n1 maintenance n3", "settle")
+    with cluster.daemon():
+        cluster.create(*odd)
+        with site(tmp_path, socket=tmp_path / "page") as web:
+            vms = web.shows("/vms", *HOSTILE, "turn?ed")
+            nodes = web.shows("/", "End maintenance")
+            assert actions(web.get("/vm?name=big"), "big") == ["start"]
+            assert actions(web.get("/node?id=1"), "n1") == ["drain"]
+        assert not (tmp_path / "page").exists()
+        with site(tmp_path) as web:
+            for path in ("/", "/vms", "/vm?name=web", "/node?id=1"):
+                assert not re.search("data-action|Console|targets", web.shows(path, "web", "read-only").body)
+    for name in ("web", *odd):
+        assert actions(vms, name) == ["migrate", "restart", "stop"], name
+    assert actions(vms, "big") == ["start"]
+    assert [actions(nodes, each) for each in ("n1", "n3")] == [["drain"], ["end-maintenance"]]
+    assert [each["value"] for tag, each in vms.tags if tag == "option"] == ["n1", "n2", "n3"]
+    assert not [key for _, each in vms.tags for key in each if key.startswith("on") or key in ("autofocus", "style")]
+    offered = {each["data-action"] for _, each in vms.tags + nodes.tags if "data-action" in each}
+    assert offered == set(re.findall(r'^  "([a-z-]+)": \{', COMMANDS.read_text(), re.MULTILINE))
 
 
 def test_wrong_addresses_are_answered_and_readers_cost_the_daemon_nothing(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import contextlib
+import signal
 import socket
 import ssl
 import subprocess
@@ -88,6 +89,37 @@ def test_mistakes_cost_one_line(tmp_path: Path, secrets: list[str], capfd: pytes
     (tmp_path / "token").chmod(0o600)
     (tmp_path / "token").write_text(TOKEN[:12])
     assert "24 to 256" in refused(*secrets)[1]
+
+
+def test_the_socket_is_private_and_ends_with_a_hangup(tmp_path: Path) -> None:
+    """`site` ends the other servers with SIGTERM."""
+    path = tmp_path / "page"
+    with site(tmp_path, socket=path) as web:
+        assert path.stat().st_mode & 0o777 == 0o600
+        assert [web.get("/", method).status for method in ("GET", "POST")] == [200, 405]
+        assert web.get(Host="other.example.org").status == 421
+        web.process.send_signal(signal.SIGHUP)
+        web.process.wait(60)
+    assert not path.exists()
+
+
+def test_a_wrong_socket_costs_one_line_and_no_file(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    taken = tmp_path / "taken"
+    taken.write_text("kept")
+    for words, expected, text in (
+        ([str(taken)], 1, "already in use"),
+        ([f"{tmp_path}/none/page"], 1, "No such file"),
+        ([""], 2, "1 to 107 bytes"),
+        (["x" * 108], 2, "1 to 107 bytes"),
+        ([f"{tmp_path}/page", "--port", "1"], 2, "not allowed with"),
+    ):
+        try:
+            status = main(["web", "--run-directory", str(tmp_path), "--socket", *words])
+        except SystemExit as left:
+            status = left.code
+        (line,) = capfd.readouterr().err.splitlines()
+        assert (status, text in line) == (expected, True), line
+    assert taken.read_text() == "kept"
 
 
 def test_a_missing_library_is_named() -> None:

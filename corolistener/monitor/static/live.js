@@ -1,19 +1,8 @@
-// Keeps the page current: fetches it again, and changes only what differs, so that focus, selection and scrolling stay.
+// Keeps the page current: fetches it again, and merges the answer into it.
 "use strict";
 
 const EVERY_MS = 1000, TIMEOUT_MS = 5000, STALE_MS = 8000;
 let updated = new Date(), timer, pending;
-
-function merge(old, fresh) {
-  if (old.isEqualNode(fresh)) return;
-  if (old.nodeName !== fresh.nodeName || old.id !== fresh.id) return old.replaceWith(fresh);
-  if (old.nodeType !== Node.ELEMENT_NODE) return void (old.nodeValue = fresh.nodeValue);
-  for (const {name} of [...old.attributes]) if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
-  for (const {name, value} of fresh.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  const olds = [...old.childNodes], news = [...fresh.childNodes];
-  news.forEach((each, at) => at < olds.length ? merge(olds[at], each) : old.append(each));
-  olds.slice(news.length).forEach(each => each.remove());
-}
 
 function offline(so) {
   document.getElementById("updated").textContent = updated.toISOString().slice(0, 19).replace("T", " ") + " UTC";

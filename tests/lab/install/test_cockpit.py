@@ -1,0 +1,270 @@
+"""The page "Cluster" of the package, in Chromium and Debian's Cockpit.
+
+The screenshots are left in pytest's temporary directory. docs/cockpit.png is vms.png.
+"""
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import quote
+from xml.sax.saxutils import escape
+
+import pytest
+
+from lab.agents import PASSWORD, PROGRAM, Power
+from lab.cluster import Cluster, Host, wait_for
+from lab.cockpit import ADDRESS, Cockpit, add_administrator
+from lab.hypervisor import domain_xml
+from lab.install.test_install import EXAMPLES, UNSAFE, invitation, with_values
+from lab.install.test_install_vms import running, start_vm
+from lab.install.test_package import exists, install
+from lab.machine import SHARED
+from lab.page import NO_BROWSER
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(bool(NO_BROWSER), reason=NO_BROWSER)]
+
+ODD = """--force "a" 'b' <script>$(id)+%41&"""
+DARK, LIGHT = "rgb(13, 18, 27)", "rgb(243, 245, 249)"
+# Records the words of each command that the page starts.
+RECORD = """window.commands = [];
+    cockpit.spawn = (spawn => (words, options) => (commands.push(words), spawn(words, options)))(cockpit.spawn); null"""
+
+
+def button(action: str, subject: str) -> str:
+    return f'[data-action="{action}"][data-subject="{quote(subject, safe="")}"]'
+
+
+def console(vm: str) -> str:
+    return f'[id="actions-vm-{quote(vm, safe="")}"] .console'
+
+
+def homes(host: Host) -> dict[str, str]:
+    """Return the host of each VM that runs and does not move."""
+    vms = json.loads(host.run(["corolistener", "vm", "list", "--json"]).stdout)["vms"]
+    return {vm["name"]: vm["node_name"] for vm in vms if vm["state"] == "running" and vm["to"] is None}
+
+
+def sockets(host: Host) -> list[Path]:
+    return list(host.path("/run").glob("corolistener-cockpit-*"))
+
+
+def servers(host: Host) -> list[str]:
+    return host.run(["pgrep", "--full", "web --socket"], check=False).stdout.split()
+
+
+@pytest.fixture
+def pair(rack: Cluster, package: Path) -> Iterator[list[Host]]:
+    """Yield the README's two hosts. They can have no watchdog, so the lab's power switch fences them."""
+    first, second = hosts = rack.add_hosts(2, "cockpit")
+    for nodeid, each in enumerate(hosts, 1):
+        install(each, package)
+        each.nodeid = nodeid  # the power switch needs it
+    example = first.path(f"{EXAMPLES}/corolistener.toml")
+    example.write_text(with_values(example.read_text(), **UNSAFE))
+    init = f"corolistener init --yes --name vms --vms qemu:///system --shared-storage {SHARED}"
+    join, token = invitation(first.run(init.split()).stdout)
+    second.run(join, input=token)
+    add_administrator(first)
+    with Power(SimpleNamespace(nodes=hosts)):
+        agent = f"corolistener fence agent add {first.name},{second.name} {PROGRAM} plug={{name}} passwd=- --then off"
+        first.run(agent.split(), input=f"{PASSWORD}\n")
+        yield hosts
+
+
+def define_and_start(host: Host, xml: str) -> None:
+    host.path("/root/vm.xml").write_text(xml)
+    host.run(["virsh", "define", "/root/vm.xml"])
+    host.run(["virsh", "start", xml.split("<uuid>")[1].split("</uuid>")[0]])
+
+
+def open_tab(page: Cockpit, name: str) -> None:
+    link = f"nav a[href='#/{name}']"
+    page.press(link)
+    wait_for(lambda: page.text(f"{link}[aria-current]"), f"the page /{name} is shown")
+
+
+def agree(page: Cockpit, question: str) -> None:
+    page.shows(question, within="dialog[open]")
+    page.press("#agree")
+
+
+def close_report(page: Cockpit, tone: str, *parts: str) -> None:
+    """Wait for a result. A tone of '' stands for a success with or without warnings."""
+    report = f"#reports .{tone}" if tone else "#reports :is(.ok, .warn)"
+    page.shows(*parts, within=report)
+    page.press(f"{report} button")
+
+
+def use_the_buttons_of_a_vm(page: Cockpit, rack: Cluster, first: Host, second: Host) -> None:
+    page.in_page(RECORD)
+    page.press(button("stop", "web"), clicks=2)
+    page.shows("Stop web?", "its power is cut", within="dialog[open]")
+    page.press("#cancel")
+    assert page.in_page("commands") == []
+
+    page.press(button("stop", "web"))
+    agree(page, "Stop web?")
+    close_report(page, "", "web is off")
+    page.press(button("start", "web"), clicks=2)
+    page.in_page(f"document.querySelector({json.dumps(button('start', 'web'))})?.click()")
+    open_tab(page, "events")  # the command outlasts the change of the page
+    close_report(page, "", f"web runs on {first.name}")
+    assert [words[2] for words in page.in_page("commands")] == ["stop", "start"]
+    wait_for(lambda: rack.storage.counts("web").starts == 2, "the guest has booted")
+
+    open_tab(page, "vms")
+    page.press(button("restart", "web"))
+    agree(page, "Restart web?")
+    close_report(page, "", f"web runs on {first.name}")
+    wait_for(lambda: rack.storage.counts("web").starts == 3, "the guest has booted again")
+
+    page.press(button("migrate", "web"))
+    page.shows("Migrate web?", within="dialog[open]")
+    assert page.in_page("[...document.querySelector('dialog select').options].map(each => each.value)") == ["", second.name]
+    page.in_page("document.querySelector('dialog select').selectedIndex = 1")
+    page.press("#agree")
+    close_report(page, "", f"web runs on {second.name}")
+    assert page.in_page("commands.at(-1)") == ["corolistener", "vm", "migrate", "--to", second.name, "--", "web"]
+    assert (homes(first)["web"], rack.storage.counts("web").starts) == (second.name, 3)
+
+
+def drain_and_be_refused(page: Cockpit, first: Host, second: Host, shots: Path) -> None:
+    before = homes(first)
+    open_tab(page, "")
+    page.press(button("drain", second.name))
+    page.shows(f"if {second.name} were drained", "web", within="dialog[open]")
+    page.photograph(shots / "question.png")
+    assert homes(first) == before
+    page.press("#agree")
+    close_report(page, "", f"{second.name} is in maintenance")
+    assert set(homes(first).values()) == {first.name}
+
+    open_tab(page, "vms")
+    page.press(button("migrate", "db"))
+    agree(page, "Migrate db?")
+    page.shows("maintenance", within="#reports .bad")
+    page.photograph(shots / "refusal.png")
+    close_report(page, "bad", "Migrate: db")
+
+    open_tab(page, "")
+    page.press(button("end-maintenance", second.name))
+    close_report(page, "", "is given VMs again")
+    wait_for(lambda: homes(first) == before, "the VMs have returned", every=0.5)
+
+
+def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
+    rack.storage.create_image("odd")
+    rack.storage.image("odd").chmod(0o666)
+    define_and_start(first, domain_xml("odd", kvm=False).replace("<name>odd<", f"<name>{escape(ODD)}<"))
+    first.run(["cp", f"{SHARED}/odd.img", "/var/lib/libvirt/images/scratch.img"])
+    define_and_start(first, domain_xml("scratch", "/var/lib/libvirt/images/scratch.img", kvm=False))
+    open_tab(page, "vms")
+    page.shows(ODD, "Not managed: 1", "scratch", "/var/lib/libvirt/images")
+    page.press("[type=search]")
+    page.call("Input.insertText", text="'b' <script>$(id)+")
+    wait_for(lambda: "web" not in page.text("table.vms"), "the list is filtered")
+    assert page.in_page("document.activeElement.value") == "'b' <script>$(id)+"
+    page.press("table.vms a.name")
+    page.shows(ODD, within="h1")
+    page.press(button("stop", ODD))
+    agree(page, f"Stop {ODD}?")
+    close_report(page, "", f"{ODD} is off")
+    assert ODD not in running(first)
+    assert page.in_page("document.querySelectorAll('body script').length") == 0
+    first.run(["virsh", "destroy", "scratch"])
+
+
+def follow_the_theme(page: Cockpit, shots: Path) -> None:
+    def await_ground(colour: str) -> None:
+        wait_for(lambda: page.in_page("getComputedStyle(document.body).backgroundColor") == colour, f"the ground is {colour}")
+
+    def choose(style: str) -> None:
+        """Do what Cockpit's menu does."""
+        page.value(f"""localStorage.setItem("shell:style", "{style}");
+            dispatchEvent(new CustomEvent("cockpit-style", {{detail: {{style: "{style}"}}}}))""")
+
+    choose("dark")
+    await_ground(DARK)
+    page.photograph(shots / "dark.png")
+    page.screen(dark=True)
+    choose("light")
+    await_ground(LIGHT)
+    choose("auto")
+    await_ground(DARK)
+    page.screen()
+    await_ground(LIGHT)
+
+
+def outlast_failures(page: Cockpit, first: Host, second: Host, shots: Path) -> None:
+    open_tab(page, "")
+    first.run(["systemctl", "restart", "corolistener"])
+    first.run(["kill", *servers(first)])
+    page.shows("Connecting again", within="#notice")
+    page.shows(f"live from {first.name}", "2 of 2")
+    second.power_off()
+    page.shows("web", "mail", "shop", within="#node-1")
+    page.shows(f"{second.name} is off", "over after", "5 of 5")
+    page.photograph(shots / "dead-host.png")
+    open_tab(page, "vms")
+    page.press(button("start", ODD))
+    close_report(page, "", f"{ODD} runs on {first.name}")
+
+
+def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path: Path) -> None:
+    first, second = pair
+    for name, host in (("web", first), ("db", first), ("dns", first), ("mail", second), ("shop", second)):
+        start_vm(rack, host, name)
+
+    with Cockpit(first) as page:
+        page.log_in(administrative=False)
+        page.shows("Turn on administrative access")
+        assert (page.text("#page"), sockets(first)) == ("", [])
+        assert page.in_page("runCommand(['vm', 'stop', 'web']).then(done => { window.problem = done.error.problem; }), 1")
+        wait_for(lambda: page.in_page("window.problem") == "access-denied", "Cockpit refuses a command")
+
+    with Cockpit(first) as page:
+        page.log_in(administrative=True)
+        page.shows("All is well", "5 of 5", "No incident is recorded", f"live from {first.name}")
+        page.photograph(tmp_path / "healthy.png")
+        assert [(each.stat().st_uid, each.stat().st_mode & 0o777) for each in sockets(first)] == [(0, 0o600)]
+        open_tab(page, "vms")
+        page.shows("Console", within="table.vms")
+        page.screen(1200, 515)
+        page.photograph(tmp_path / "vms.png")
+        page.screen()
+        follow_the_theme(page, tmp_path)
+        link = page.in_page(f"document.querySelector({json.dumps(console('mail'))}).href")
+        assert link == f"https://{second.address}:9090/machines#/vm?name=mail&connection=system"
+
+        use_the_buttons_of_a_vm(page, rack, first, second)
+        drain_and_be_refused(page, first, second, tmp_path)
+        use_odd_names(page, rack, first)
+        outlast_failures(page, first, second, tmp_path)
+        assert [each for each in page.complaints if "corolistener" in each] == []
+
+        page.press(console(ODD))
+        machines = """document.querySelector('iframe[name$="/machines"]')?.contentDocument.body?.innerText ?? ''"""
+        wait_for(lambda: all(each in page.value(machines) for each in (ODD, "Console")), "Cockpit shows the VM", every=0.5)
+
+        (old,) = sockets(first)
+        page.open(f"{ADDRESS}/corolistener")
+        page.shows(f"live from {first.name}")
+        wait_for(lambda: len(sockets(first)) == len(servers(first)) == 1 and not old.exists(), "one server is left")
+        page.in_page("cockpit.dbus(null, {bus: 'internal'}).call('/superuser', 'cockpit.Superuser', 'Stop', []), null")
+        page.shows("Turn on administrative access")
+        assert page.text("#page") == ""
+        wait_for(lambda: not sockets(first) and not servers(first), "the server has ended with the access")
+
+    with Cockpit(first) as page:
+        page.log_in(administrative=True)
+        page.shows(f"live from {first.name}")
+    wait_for(lambda: not sockets(first) and not servers(first), "the server has ended with the browser", every=0.5)
+
+
+def test_a_removal_takes_the_page_out_of_cockpit(rack: Cluster, package: Path) -> None:
+    (host,) = rack.add_hosts(1, "cockpit")
+    install(host, package)
+    assert "Cluster" in host.run(["cockpit-bridge", "--packages"]).stdout
+    host.run(["dpkg", "--remove", "corolistener"])
+    assert not exists(host, "/usr/share/cockpit/corolistener")
