@@ -170,6 +170,9 @@ class Vm(Wishes, Mirrored):
     generation: Annotated[int, "Increases whenever the VM is started on another node."]
     priority: Annotated[int, "VMs with a higher priority are placed first."]
     order: Annotated[int, "VMs with a lower order are started first."]
+    boot_wait_s: Annotated[int, "How long VMs with a higher order wait for the VM's guest agent, in seconds. 0: not at all."]
+    booting: Annotated[bool, "Whether VMs with a higher order would wait for the guest now. Its `state` is running."]
+    awaited_guests: Annotated[list[str], "The booting VMs for which the start of this VM waits."]
     memory_mib: Annotated[int, "Memory that the VM needs, in MiB."]
     cpus: Annotated[int, "CPUs that the VM needs."]
     storages: Annotated[list[str], "Storage that the VM needs."]
@@ -282,6 +285,7 @@ class Placement(FromNode):
     joined: Annotated[str, "If the reason is `together`: the VM that must run on the same node. Otherwise an empty string."]
     left_mib: Annotated[int, "Free memory on the target node after the placement, in MiB."]
     loses: Annotated[list[str], "What the VM runs without if the target lacks it: `medium PATH`, or `console ADDRESS`."]
+    delay_s: Annotated[int, "How much later the VM may start, because it waits for the guests of earlier VMs, in seconds."]
 
 
 class Unplaced(FromNode):

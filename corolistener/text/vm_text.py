@@ -117,6 +117,7 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     if pause := vm["pause"]:
         yield f"suspended: {_fill_in_vm(PAUSES.get(pause, pause), vm)}"
     yield from _power_notes(vm)
+    yield from _boot_notes(vm)
     if problem := vm["storage_problem"]:
         yield problem
     if vm["frozen"]:
@@ -156,6 +157,14 @@ def _power_notes(vm: Vm) -> Iterator[str]:
         yield "its power button was pressed; if the guest shuts down, it boots again"
     elif vm["asleep"]:
         yield _fill_in_vm("its guest sleeps; `corolistener vm start NAME` wakes it", vm)
+
+
+def _boot_notes(vm: Vm) -> Iterator[str]:
+    """Yield whether the VM waits for a guest, or later VMs wait for its guest."""
+    if awaited := vm["awaited_guests"]:
+        yield f"waits for the boot of {join_words(awaited, NAMED_MOST)} (--boot-wait)"
+    if vm["booting"]:
+        yield f"its guest boots: later VMs wait for its agent, for at most {vm['boot_wait_s']} s"
 
 
 def _placement_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
@@ -304,6 +313,8 @@ def labelled_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
         yield "reason", reason
     yield "generation", str(vm["generation"])
     yield "priority", f"{vm['priority']}, start order {vm['order']}"
+    if vm["boot_wait_s"]:
+        yield "boot wait", f"at most {vm['boot_wait_s']} s"
     yield "needs", f"{format_mib(vm['memory_mib'])}, {vm['cpus']} cpus, storages: {', '.join(vm['storages']) or 'none'}"
     yield "together", ", ".join(vm["together"]) or "-"
     yield "apart", ", ".join(vm["apart"]) or "-"
@@ -394,6 +405,13 @@ def placement_loss_lines(placement: Placement, names: dict[int, str]) -> Iterato
         yield f"{placement['vm']}: {outcome}, unless {node_name(names, placement['to'])} has {what} too"
 
 
+def _boot_delay_lines(placements: Sequence[Placement]) -> Iterator[str]:
+    """Yield which VMs would wait for the guests of earlier VMs, in one line for each delay."""
+    for delay_s in sorted({each["delay_s"] for each in placements} - {0}):
+        vms = join_words([each["vm"] for each in placements if each["delay_s"] == delay_s], NAMED_MOST)
+        yield f"{vms} would start up to {delay_s} s later, when the guests of earlier VMs are up (--boot-wait)"
+
+
 def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
@@ -406,6 +424,7 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     if len(rows) > 1:
         yield from render.table(rows)
     yield from (line for each in answer["placements"] for line in placement_loss_lines(each, names))
+    yield from _boot_delay_lines(answer["placements"])
     yield from (local_network_warning(each, names) for each in answer["local_networks"])
     stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], node_name(names, each["from"]), f"in conflict: it {each['why']}") for each in answer["frozen"]]

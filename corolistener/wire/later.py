@@ -180,6 +180,7 @@ def _read_jobs(text: str) -> tuple[UserJob, ...]:
 OF_VM = LaterCodec(
     VmLater,
     Format("addresses", "addresses", _read_addresses, json.dumps),
+    Format("boot-wait", "boot_wait_s", int, str),
     Format("copy", "copy", _read_copy, lambda copy: json.dumps([copy.sha256, copy.node, copy.moving])),
     Format("cpu", "cpu", lambda text: frozenset(_parse_json_strings(text)), lambda cpus: json.dumps(sorted(cpus))),
     Format("disks", "disks", str, str),

@@ -58,7 +58,7 @@ NAMES: dict[type, str | Shape] = {
     reports.InventoryChange: "base inventory gone",
     reports.Report: (
         "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? "
-        "has_run? memory? brought?"
+        "has_run? memory? brought? booting?"
     ),
     reports.OutgoingJob: "id why transient paused",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
@@ -128,7 +128,7 @@ NAMES: dict[type, str | Shape] = {
     requests.RestartRequest: "name force overcommit",
     requests.MoveRequest: "name to live overcommit? job?",
     requests.PolicyRequest: "name policy|wishes",
-    requests.Policy: "priority start_order together apart nodes managed prefer? failback?",
+    requests.Policy: "priority start_order together apart nodes managed prefer? failback? boot_wait_s?",
     requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",
     requests.BalanceRequest: "most overcommit",
     requests.DrillRequest: "node means passed at text",

@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import socket
+import struct
 import sys
 
 UNIT = "guest-agent"
@@ -19,6 +20,12 @@ CHANNEL = """<channel type='unix'>
   <qemu:property name='driver' type='string' value='virtconsole'/>
 </qemu:frontend></qemu:device></qemu:override>"""
 """QEMU reports a console as open without a driver in the guest. libvirt asks for that when it starts."""
+CLOSED_CHANNEL = "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
+QUEUE = 0x400000
+"""Where QEMU preloads a virtqueue with the control message that opens the first port. The guest does not use this memory."""
+QUEUE_SIZE = 32
+CONTROL_QUEUE = 3
+PORT_OPEN = 6
 
 
 def _socket_of(name: str) -> str:
@@ -28,6 +35,39 @@ def _socket_of(name: str) -> str:
 def with_agent(name: str, xml: str) -> str:
     """Return a definition of the lab with the agent's channel."""
     return xml.replace("</devices>", CHANNEL.format(path=_socket_of(name)))
+
+
+def with_closed_port(name: str) -> str:
+    """Return a definition of the lab with the agent's channel, which is not connected before `open_port`."""
+    from lab.hypervisor import domain_xml  # the program runs without the lab on its path
+
+    message = QUEUE + 0x2000
+    memory = {
+        QUEUE: message,  # the first descriptor: its address, and its length
+        QUEUE + 8: 8,
+        QUEUE + 16 * QUEUE_SIZE: 1 << 16,  # the available ring has one entry
+        message: struct.unpack("<Q", struct.pack("<IHH", 1, PORT_OPEN, 1))[0],
+    }
+    arguments = [word for at, data in memory.items() for word in ("-device", f"loader,addr={at},data={data},data-len=8")]
+    return domain_xml(name, arguments=arguments).replace("</devices>", f"{CLOSED_CHANNEL}</devices>")
+
+
+def open_port(node, name: str) -> None:
+    """Do what the guest's driver does when the agent opens its port, through the registers of legacy virtio."""
+    answer = json.loads(node.hypervisor.virsh("qemu-monitor-command", name, '{"execute": "query-pci"}'))
+    (serial,) = (each for each in answer["return"][0]["devices"] if each["qdev_id"] == "virtio-serial0")
+    base = next(each["address"] for each in serial["regions"] if each["type"] == "io")
+    for size, port, value in (
+        ("w", 0xCF8, 1 << 31 | serial["slot"] << 11 | 4),  # select the device's PCI command register
+        ("h", 0xCFC, 7),  # let the device read memory
+        ("b", base + 18, 3),  # status: there is a driver
+        ("w", base + 4, 2),  # features: several ports
+        ("h", base + 14, CONTROL_QUEUE),  # select the queue
+        ("w", base + 8, QUEUE >> 12),  # its page
+        ("b", base + 18, 7),  # status: the driver is ready
+        ("h", base + 16, CONTROL_QUEUE),  # notify
+    ):
+        node.hypervisor.virsh("qemu-monitor-command", "--hmp", name, f"o /{size} {port} {value}")
 
 
 def start(node, name: str) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from corolistener.core.ledger import adopted, copies, wishes
-from corolistener.core.model import addresses, needs, origin, preferences
+from corolistener.core.model import addresses, boot_wait, needs, origin, preferences
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.migration.belongings import copy_of, with_copy
 from corolistener.core.model.preferences import Marks
@@ -105,6 +105,16 @@ def test_state_that_is_never_copied_and_a_sentence_that_is_cut():
     listed = json.loads(dict(of_vm(judged("/dev/vg/vars", "b" * 300)))["needs"])
     assert "its firmware variables in /dev/vg/vars" in listed
     assert ("its last disks (it ran with /srv/" + "b" * 300)[:256] in listed
+
+
+def test_a_boot_wait_outlasts_an_old_report_but_not_its_removal():
+    waiting = boot_wait.with_seconds(needing(), 90)
+    assert of_vm(waiting) == [("boot-wait", "90"), ("needs", "[]")]
+    assert needs.updated_from_report(waiting.later, needing().later) == waiting.later
+    removed = boot_wait.with_removal_stated(needing(), waiting)
+    assert of_vm(removed) == [("boot-wait", "0"), ("needs", "[]")]
+    assert needs.updated_from_report(waiting.later, removed.later) == removed.later
+    assert [boot_wait.seconds_of(vm_with(**{"boot-wait": text})) for text in ("soon", "-1", "9999")] == [0, 0, 600]
 
 
 def test_whether_the_state_is_copied():

@@ -8,11 +8,18 @@ from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import Parser, complain, forbid_combination, parse_list_argument, parse_node_list
+from corolistener.cli.common.parser import (
+    Parser,
+    complain,
+    forbid_combination,
+    parse_list_argument,
+    parse_node_list,
+    parse_seconds,
+)
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.client import Client
-from corolistener.core.model.preference_limits import SCORE_MOST
+from corolistener.core.model.preference_limits import BOOT_WAIT_MOST_S, SCORE_MOST
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, means_no_value
@@ -20,7 +27,7 @@ from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
-POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "prefer", "failback", "manage")
+POLICY_KEYS = ("priority", "order", "boot-wait", "together", "apart", "nodes", "prefer", "failback", "manage")
 REREAD_S = 2.0
 """How long `vm set --manage yes` waits for the node to read the changed VM."""
 SCORE = 100
@@ -78,6 +85,12 @@ def _add_policy_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--priority", type=_parse_rank, metavar="N", help="VMs with a higher priority are placed first")
     parser.add_argument("--order", type=_parse_rank, metavar="N", help="VMs with a lower order are started first")
     parser.add_argument(
+        "--boot-wait",
+        type=_parse_boot_wait,
+        metavar="S|none",
+        help=f"VMs with a higher order wait until this VM's guest agent connects, for at most S (1 to {BOOT_WAIT_MOST_S} s)",
+    )
+    parser.add_argument(
         "--together", type=_parse_groups, metavar="GROUP,...|none", help="groups whose VMs must run on the same node"
     )
     parser.add_argument(
@@ -102,6 +115,16 @@ def _parse_rank(text: str) -> int:
     if not re.fullmatch(r"-?[0-9]{1,9}", text):
         raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
     return int(text)
+
+
+def _parse_boot_wait(text: str) -> int:
+    """Parse seconds, or a duration such as 2min. Return 0 for `none`."""
+    if text.lower() == NONE:
+        return 0
+    seconds = parse_seconds(text)
+    if not 0 <= seconds <= BOOT_WAIT_MOST_S or not seconds.is_integer():
+        raise argparse.ArgumentTypeError(f"expected whole seconds from 1 to {BOOT_WAIT_MOST_S}, or none, found {text!r}")
+    return int(seconds)
 
 
 def _parse_allowed_nodes(text: str) -> list[str]:
@@ -277,7 +300,8 @@ def _why_unmanaged(daemon: Client, name: str) -> str:
 
 def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:
     """Return the arguments of `vm-set`. Raises RequestRefused."""
-    wanted = {key: getattr(args, key) for key in POLICY_KEYS if getattr(args, key) is not None}
+    given = {key: getattr(args, key.replace("-", "_")) for key in POLICY_KEYS}
+    wanted = {key: value for key, value in given.items() if value is not None}
     if not wanted:
         raise RequestRefused("bad-request", f"nothing to change: give --{', --'.join(POLICY_KEYS[:-1])} or --{POLICY_KEYS[-1]}")
     if "manage" in wanted:
@@ -288,6 +312,8 @@ def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:
         wanted["nodes"] = session.resolve_nodes(args.config, args.nodes)
     if "prefer" in wanted:
         wanted["prefer"] = [{"node": session.resolve_node(args.config, node), "score": score} for node, score in args.prefer]
+    if "boot-wait" in wanted:
+        wanted["boot_wait_s"] = wanted.pop("boot-wait")
     if "failback" in wanted:
         wanted["failback"] = args.failback == "yes"
     return wanted

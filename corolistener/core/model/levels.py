@@ -17,5 +17,7 @@ REFUSES_SINCE = 10
 """The first level that refuses a daemon below `OLDEST_MEMBER`. A lower level forms a view with such a daemon."""
 UNLATCHED_SINCE = 10
 """The first level whose target waits for the source's report if the instance's label asks for that (core/vms/arrivals)."""
+BOOT_WAIT_SINCE = 10
+"""The first level that writes a VM's boot wait, and waits for its guest (core/vms/boots)."""
 OVERLAP_SINCE = 10
 """The first level that lets a lost node's grace overlap its watchdog's timeout (core/model/overlap)."""

@@ -95,6 +95,7 @@ class Report:
     - `has_run`: True if the member has seen the instance run at the end of its migration to there.
     - `memory`: what the source of a migration knows about the instance's memory.
     - `brought`: True if the member has brought the instance into the cluster, and would go on with it (safety rule 56).
+    - `booting`: True while later VMs wait for the guest (core/vms/boots). 0.7.0 neither sends nor reads it.
     """
 
     vm: Vm
@@ -114,6 +115,7 @@ class Report:
     has_run: bool = False
     memory: SourceMemory = SourceMemory.PENDING
     brought: bool = False
+    booting: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +208,11 @@ class Inventory:
         """The names of the running instances, unless a managed VM of that name is another VM."""
         running = VmState.RUNNING
         return frozenset([each.vm.name for each in self.instances if each.state is running]).difference(dict(self.blocked))
+
+    @cached_property
+    def booting(self) -> frozenset[VmName]:
+        """The names of the running instances whose guests are not up yet."""
+        return frozenset([each.vm.name for each in self.instances if each.booting and each.state is VmState.RUNNING])
 
     def instance_of(self, vm: Vm) -> Report | None:
         """Return the sender's instance of this VM, or None. The instance may have a different name on the sender's node."""

@@ -86,6 +86,7 @@ class VmLater:
       origin.
     - `copy`: only the master writes it; no report changes it.
     - `addresses`: where the VM witness pings the VM.
+    - `boot_wait_s`: see core/model/boot_wait.
     """
 
     needs: Needs | None = None
@@ -96,6 +97,7 @@ class VmLater:
     disks: str | None = None
     copy: Copy | None = None
     addresses: tuple[str, ...] | None = None
+    boot_wait_s: int | None = None
     written: AsWritten = AsWritten()
 
     def __bool__(self) -> bool:

@@ -391,6 +391,7 @@ class ObservedInstance:
     - `late`: True if the pause comes from a suspend of this daemon that took effect after its timeout or cancellation.
     - `latched`: True if the instance may have the latch of a migration.
     - `unlatched`: True if it has come by a migration whose source has no latch.
+    - `has_agent`: True if the guest's agent is connected.
     """
 
     vm: Vm
@@ -409,6 +410,7 @@ class ObservedInstance:
     latched: bool = False
     transfers: bool = False
     unlatched: bool = False
+    has_agent: bool = False
 
 
 @dataclass(frozen=True, slots=True)

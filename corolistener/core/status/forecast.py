@@ -1,5 +1,6 @@
 """Builds the answer to `plan`: what the master would decide if nodes were lost or drained now."""
 
+from collections.abc import Mapping
 from typing import assert_never
 
 from corolistener.answers.vms import Forecast, Placement, Stall
@@ -9,7 +10,7 @@ from corolistener.core.hold.shown import held_nodes, holds_endangered_by_loss
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
-from corolistener.core.model import need_texts, needs
+from corolistener.core.model import boot_wait, need_texts, needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import closed, inputs, networks, planner
@@ -34,8 +35,9 @@ def build_forecast(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> F
     targets = {each.node for each in plan.placements}
     vms = [each.vm for each in plan.placements]
     starts = failover.start_gaps(s, vms, targets, failover.members_yet_to_check_needs(s)) + failover.finding_gaps(s, nodes, vms)
+    delays = {} if drained else boot_wait.longest_delays_s(vms)
     forecast: Forecast = {
-        "placements": [_describe_placement(each, rows[each.vm.name].node) for each in plan.placements],
+        "placements": [_describe_placement(each, rows[each.vm.name].node, delays) for each in plan.placements],
         "owed": [
             {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": refusals_as_answers(each.refusals)}
             for each in plan.owed
@@ -123,7 +125,8 @@ def _vms_of_other_lost_nodes(s: StatusScope) -> list[Placed]:
     return [row for node in sorted(lost) for row in s.replica.ledger.placements_on(node) if row.relocatable]
 
 
-def _describe_placement(placement: planner.Placement, source: NodeId) -> Placement:
+def _describe_placement(placement: planner.Placement, source: NodeId, delays: Mapping[int, int]) -> Placement:
+    """`delays`: the seconds by which boot waits can delay each start order."""
     reason = placement.reason
     return {
         "vm": placement.vm.name,
@@ -133,6 +136,7 @@ def _describe_placement(placement: planner.Placement, source: NodeId) -> Placeme
         "joined": reason.joined if reason is not None else "",
         "left_mib": reason.left_kib // 1024 if reason is not None else 0,
         "loses": _describe_failover_losses(placement.vm),
+        "delay_s": delays.get(placement.vm.start_order, 0),
     }
 
 

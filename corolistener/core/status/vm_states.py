@@ -14,11 +14,12 @@ from corolistener.core.model.mirrors import non_mirror_storages
 from corolistener.core.model.needs import LAST_DISKS, first_unmet_need, needs_of, ties_of, unmet_needs
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.wish import Goal
 from corolistener.core.placement import inputs, storage
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms import boots
 from corolistener.ids import NodeId, VmName
 
 IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
@@ -40,6 +41,7 @@ class MemberReports:
     failed_trials: dict[VmName, dict[NodeId, str]] = field(default_factory=dict)
     present: frozenset[NodeId] = frozenset()
     held: frozenset[NodeId] = frozenset()
+    booting: list[Vm] = field(default_factory=list)
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
 
 
@@ -175,7 +177,7 @@ def _add_failed_trials(members: MemberReports, capacity: Capacity) -> None:
 
 
 def collect_member_reports(s: StatusScope, names: set[VmName]) -> MemberReports:
-    members = MemberReports(present=frozenset(s.group.present), held=held_nodes(s))
+    members = MemberReports(present=frozenset(s.group.present), held=held_nodes(s), booting=boots.booting_vms(s))
     for node in sorted(members.present):
         peer = s.group.peers[node]
         for report in peer.inventory.instances:

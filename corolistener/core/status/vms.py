@@ -13,7 +13,7 @@ from corolistener.core.hold.shown import has_keeper_seen_vm_stop
 from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
-from corolistener.core.model import addresses
+from corolistener.core.model import addresses, boot_wait
 from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -133,6 +133,9 @@ def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: It
         "generation": row.generation,
         "priority": vm.priority,
         "order": vm.start_order,
+        "boot_wait_s": boot_wait.seconds_of(vm),
+        "booting": any(each.name == vm.name for each in members.booting),
+        "awaited_guests": _awaited_guests(row, state, members),
         "memory_mib": vm.memory_kib // 1024,
         "cpus": vm.cpus,
         "storages": sorted(vm.storages),
@@ -166,6 +169,14 @@ def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: It
         "kind": why or notable_kind_of(s, row, state, members),
         "refusals": refusals_as_answers(refusals),
     }
+
+
+def _awaited_guests(row: Placed, state: str, members: MemberReports) -> list[str]:
+    """Return the booting VMs for which a VM waits. A VM that has failed has lost its place in the order."""
+    name = row.vm.name
+    if state != "starting" or members.reports[name] or members.troubles[name]:
+        return []
+    return [each.name for each in members.booting if each.start_order < row.vm.start_order]
 
 
 def _first_nonempty(texts: Iterable[str]) -> str:

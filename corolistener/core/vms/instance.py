@@ -75,6 +75,14 @@ class Shutdown:
     goal: Goal | None = None
 
 
+@dataclass(slots=True)
+class GuestBoot:
+    """The boot of a guest for which later VMs wait (core/vms/boots). `until` is None before the guest runs."""
+
+    wait_ms: int
+    until: Instant | None = None
+
+
 class ReportedFields(NamedTuple):
     """Memo key: a report of the hypervisor that leaves it unchanged does not increase `Instances.turn`."""
 
@@ -96,6 +104,7 @@ class ReportedFields(NamedTuple):
     pause_cause: Pause
     pause_labelled: bool
     pause_troubles: int
+    has_agent: bool
 
 
 @dataclass(slots=True)
@@ -114,6 +123,7 @@ class Instance:
       process may exist and write, whatever the hypervisor reports.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `migrating`: True if the hypervisor reports a job that migrates the instance away. `job`: that job.
+    - `has_agent`: True if the guest's agent is connected. `boot`: None unless later VMs wait for that.
 
     Parts with states of their own:
     - `failures`, `pause`, `move`: see core/vms/parts.
@@ -146,6 +156,8 @@ class Instance:
     immovable: str = ""
     migrating: bool = False
     job: OutgoingJob | None = None
+    has_agent: bool = False
+    boot: GuestBoot | None = None
     failures: Failures = field(default_factory=Failures)
     pause: PauseState = field(default_factory=PauseState)
     move: Move = field(default_factory=Move)
@@ -183,6 +195,7 @@ class Instance:
             pause_cause=self.pause.cause,
             pause_labelled=self.pause.labelled,
             pause_troubles=self.pause.troubles,
+            has_agent=self.has_agent,
         )
 
     @property
@@ -376,6 +389,8 @@ class Instance:
         self.move.on_instance_gone()
         self.pause.on_instance_gone()
         self.job = None
+        self.has_agent = False
+        self.boot = None
         self.latch = None
         self.unlatched = False
         self.state = None

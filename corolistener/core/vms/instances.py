@@ -84,6 +84,8 @@ class Instances:
     waiting: set[VmName] = field(default_factory=set)
     """The VMs that are placed here but not running, or that are moving. Their next step may depend on other members'
     inventories."""
+    awaited_guests: dict[VmName, Instant] = field(default_factory=dict)
+    """The booting VMs for which VMs of this node have waited, each with the end of that wait (core/vms/boots)."""
     compared: Memo = field(default_factory=Memo)
     """Cache key: the inputs of the last inventory that was built. An unchanged key means that no new inventory is needed."""
     looked: Memo = field(default_factory=Memo)
@@ -224,6 +226,7 @@ class Instances:
         instance.unmanaged, instance.let_go, instance.immovable = observed.unmanaged, observed.let_go, observed.immovable
         instance.migrating = observed.migrating
         instance.job = observed.job
+        instance.has_agent = observed.has_agent
         instance.unlatched = observed.unlatched
         pauses.record_pause_cause(instance, was, observed, steady and now >= self.young_until, now, timing)
         _update_arrival_stage(instance, was, observed.vm.name in coming, steady)

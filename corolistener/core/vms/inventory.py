@@ -315,6 +315,7 @@ def _build_report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         has_run=instance.move.arrival is ArrivalStage.HAS_RUN,
         memory=_source_memory_state(instance),
         brought=instance.brought is Brought.CLAIMED,
+        booting=instance.boot is not None and not instance.failing,
     )
 
 

@@ -22,6 +22,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
     abandonment,
     arrivals,
+    boots,
     emigration,
     image_locks,
     latches,
@@ -113,6 +114,7 @@ def on_operation_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: In
         return False
     instance.end_operation(outcome, now, s.config.timing)
     pauses.on_operation_finished(instance, outcome)
+    boots.on_operation_finished(s, instance, outcome)
     arrivals.on_operation_finished(s, instance.vm.name, outcome)
     emigration.on_operation_finished(s, instance, outcome)
     image_locks.excuse_start_failed_on_lock(s, instance, outcome, now)

@@ -34,6 +34,7 @@ from corolistener.core.vms import (
     abandonment,
     activation,
     arrivals,
+    boots,
     brought,
     emigration,
     failures,
@@ -189,6 +190,7 @@ class WaitingInputs(NamedTuple):
     committed: int
     ledger_version: Version
     expected_nodes: frozenset[NodeId]
+    boot_waits_expired: list[bool]
 
 
 class ReconcileInputs(NamedTuple):
@@ -278,6 +280,7 @@ def _waiting_inputs(s: VmsScope, upto: int, now: Instant) -> WaitingInputs:
         committed=upto,
         ledger_version=s.replica.version,
         expected_nodes=start_grace.expected_nodes(s, now),
+        boot_waits_expired=[now >= at for at in s.instances.awaited_guests.values()],
     )
 
 
@@ -377,6 +380,7 @@ def _reconcile_named(s: VmsScope, names: set[VmName], given: Conditions, now: In
         elif free and (operation := rogues.next_undo_operation(s, instance, name in ledger.placements, now)) is not None:
             operations.start_operation(s, name, instance, operation, None, now)
         latches.release_if_due(s, instance, now)
+        boots.track_boot(s, instance, now)
         instances.reports.pop(name, None)
         if not _is_at_rest(s, instance):
             instances.restless.add(name)
@@ -533,6 +537,7 @@ def _all_recheck_times(s: VmsScope) -> list[Instant]:
 
 def _instance_recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
     at = pauses.recheck_times(instance) + shutdowns.recheck_times(s, instance) + latches.release_times(s, instance)
+    at += boots.recheck_times(instance)
     failed = instance.failures
     if instance.ticket is None and (failed.attempts or failed.crashes or failed.marks):
         at.append(failed.retry_at)
@@ -546,6 +551,7 @@ def _instance_recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
 def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
     at = _all_recheck_times(s) + arrivals.next_deadlines(s) + inventory.next_deadlines(s)
+    at += s.instances.awaited_guests.values()
     if s.instances.any and (over := node_abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:

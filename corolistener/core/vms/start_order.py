@@ -9,7 +9,7 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation, mirrored, outages
+from corolistener.core.vms import activation, boots, mirrored, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -18,9 +18,13 @@ def startable_vm_names(s: VmsScope, mine: set[VmName], upto: int, now: Instant) 
     """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
     rows, instances = s.replica.ledger.placements, s.instances.vms
     absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
+    waiting = [rows[name].vm for name in absent if _waits_for_its_turn(s, rows[name])]
+    awaited_order = boots.track_awaited_order(s, waiting, now)
     if not any(_is_ready_to_start(s, rows[name], upto) for name in absent):
         return frozenset()
     due = _vms_whose_turn_has_come(s, now)
+    if awaited_order is not None:
+        due = {name for name in due if rows[name].vm.start_order <= awaited_order}
     return frozenset(
         name
         for name in absent
@@ -39,6 +43,11 @@ def _vms_whose_turn_has_come(s: VmsScope, now: Instant) -> set[VmName]:
         idle += [Placement(row.vm, node) for row in s.replica.ledger.placements_on(node) if _should_be_started(s, row)]
     chosen = planner.placements_to_start_now(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
+
+
+def _waits_for_its_turn(s: VmsScope, row: Placed) -> bool:
+    """Return whether a VM without an instance should start, and the start orders of other VMs can delay that."""
+    return s.replica.ledger.ordered and _should_be_started(s, row) and not _may_start_out_of_turn(s, row)
 
 
 def _may_start_out_of_turn(s: VmsScope, row: Placed) -> bool:

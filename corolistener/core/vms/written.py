@@ -4,7 +4,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import replace
 
 from corolistener.core.ledger.definitions import DefinitionStore
-from corolistener.core.model import needs, origin
+from corolistener.core.model import boot_wait, needs, origin
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Ledger, Placed
@@ -20,6 +20,8 @@ def report_with_origin(report: Report, row: Placed | None, me: NodeId) -> Report
 
     If the other nodes cannot get the definition, and the definition has other disks than the ledger's, the VM needs this node.
     """
+    if row is not None and (stated := boot_wait.with_removal_stated(report.vm, row.vm)) is not report.vm:
+        report = replace(report, vm=stated)
     known = row.vm.definition if row is not None else ""
     named = known if report.unmanaged else report.vm.definition or known
     vm = origin.with_origin_at(report.vm, me, named)

@@ -283,7 +283,8 @@ class Operators:
     @verb("vm-set")
     async def _handle_vm_set(self, request: Request) -> Accepted:
         """Change the policy of `vm`: `priority`, `order`, the groups `together` and `apart`, `nodes` (empty: any), `managed`,
-        `prefer` (objects with `node` and `score`), `failback`. Optional: `also`, the other VMs that will get this change.
+        `prefer` (objects with `node` and `score`), `failback`, `boot_wait_s`. Optional: `also`, the other VMs that will get
+        this change.
 
         The policy of an unmanaged VM on this node is written directly to the hypervisor.
         """

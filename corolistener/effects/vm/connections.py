@@ -44,6 +44,8 @@ only the definition (see files.py)."""
 
 REFUSED_S = 1.0
 """At most one failed request of a disk is passed on within this time. A guest can cause thousands."""
+AGENT_S = 1.0
+"""The same for the connections of a guest's agent."""
 
 T = TypeVar("T")
 HOOK_FAILED = "Hook script execution failed"
@@ -272,6 +274,16 @@ def register_event_callbacks(connection: Connection, hear: Hear) -> list[Callabl
             passed[key] = now
             hear(Told("refused", domain.name(), detail=action, path=alias))
 
+    connected: dict[str, float] = {}
+
+    def on_agent_event(_c: object, domain: Domain, state: int, _reason: int, _o: object) -> None:
+        name = domain.name()
+        now = time.monotonic()
+        is_due = name not in connected or now >= connected[name] + AGENT_S
+        if state == libvirt.VIR_CONNECT_DOMAIN_EVENT_AGENT_LIFECYCLE_STATE_CONNECTED and is_due:
+            connected[name] = now
+            hear(Told("changed", name))
+
     def on_pool_event(_c: object, pool: Any, event: int, detail: int, _o: object) -> None:
         hear(Told("pool", pool.name(), event, detail))
 
@@ -287,6 +299,7 @@ def register_event_callbacks(connection: Connection, hear: Hear) -> list[Callabl
         *((each, on_domain_changed) for each in EVENTS),
         ("DISK_CHANGE", on_disk_change),
         ("IO_ERROR", on_io_error),
+        ("AGENT_LIFECYCLE", on_agent_event),
     ):
         with contextlib.suppress(libvirt.libvirtError):  # not every hypervisor supports every event
             kind = getattr(libvirt, f"VIR_DOMAIN_EVENT_ID_{name}")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
-from corolistener.core.model.preference_limits import NODES_MOST, SCORE_MOST
+from corolistener.core.model.preference_limits import BOOT_WAIT_MOST_S, NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.belongings.kinds import Kind, Place, belonging_places
 from corolistener.effects.vm.needs import console_addresses, required_cpu, required_resources
@@ -33,12 +33,12 @@ COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
   `describe_live_only_changes`).
 """
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
-"""Namespace of `<corovm:vm manage="yes" priority="5" start-order="2" failback="yes">`. It may contain any number of
-`<corovm:together>GROUP`, `<corovm:apart>GROUP`, `<corovm:node>ID` and `<corovm:prefer score="100">ID`. Everything is
+"""Namespace of `<corovm:vm manage="yes" priority="5" start-order="2" boot-wait="90" failback="yes">`. It may contain any number
+of `<corovm:together>GROUP`, `<corovm:apart>GROUP`, `<corovm:node>ID` and `<corovm:prefer score="100">ID`. Everything is
 optional."""
 NO_RULES = "<vm/>"
 """This element says that a VM has no rules. A definition without the element says nothing about them."""
-POLICY_NAMES = ("manage", "priority", "start-order", "failback", "together", "apart", "node", "prefer")
+POLICY_NAMES = ("manage", "priority", "start-order", "boot-wait", "failback", "together", "apart", "node", "prefer")
 NUMBER = re.compile("[0-9]{1,18}")
 FINGERPRINTS = re.compile("[0-9a-f ]*")
 CONTROLLER = re.compile("<controller (?:(?!<controller ).)*?</controller>")
@@ -78,7 +78,7 @@ class Content:
     - `copying`: the disk that a block job is copying or committing, or "".
     - `transient`: a disk whose writes are discarded when the instance ends, or "".
     - `directories`: the host's directories that the VM mounts with virtiofs.
-    - `agent`: True if the guest's agent is connected, and the guest's clock follows the host's.
+    - `has_agent`: True if the guest's agent is connected. `agent`: True if the guest's clock also follows the host's.
     - `dumps`: True if the guest's watchdog has libvirt dump the guest and resume it.
     - `mistakes`: the errors found in our own metadata.
     """
@@ -106,6 +106,7 @@ class Content:
     copying: str = ""
     transient: str = ""
     directories: tuple[Disk, ...] = ()
+    has_agent: bool = False
     agent: bool = False
     dumps: bool = False
     policy: Policy = field(default_factory=Policy)
@@ -144,6 +145,7 @@ def parse_content(xml: str) -> Content:
         transient=next((each.get("dev", "") for each in top.iterfind("devices/disk[transient]/target")), ""),
         copying=next((each.get("dev", "") for each in top.iterfind("devices/disk[mirror]/target")), ""),
         directories=tuple(Disk("filesystem", "dir", each.attrib["dir"]) for each in top.iterfind(VIRTIOFS)),
+        has_agent=top.find(AGENT) is not None,
         agent=top.find(AGENT) is not None and all(each.get("offset") in HOST_TIME for each in top.iterfind("clock")),
         dumps=top.find("devices/watchdog[@action='dump']") is not None,
         policy=policy,
@@ -275,6 +277,10 @@ def parse_policy(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
     }
     prefer = sorted((NodeId(node), min(score, SCORE_MOST)) for node, score in scores.items() if min(node, score) > 0)
     nodes = (parse_number(each.text or "", "node") for each in vm.iterfind("{*}node"))
+    boot_wait_s = parse_number(vm.get("boot-wait", "0"), "boot-wait")
+    if not 0 <= boot_wait_s <= BOOT_WAIT_MOST_S:
+        mistakes.append(f"boot-wait {boot_wait_s} is not between 0 and {BOOT_WAIT_MOST_S}")
+        boot_wait_s = 0
     policy = Policy(
         priority=parse_number(vm.get("priority", "0"), "priority"),
         start_order=parse_number(vm.get("start-order", "0"), "start-order"),
@@ -284,6 +290,7 @@ def parse_policy(vm: Element | None) -> tuple[Policy, tuple[str, ...]]:
         managed=managed,
         prefer=tuple(prefer[:NODES_MOST]) or None,
         failback=parse_flag("failback"),
+        boot_wait_s=boot_wait_s or None,
     )
     return policy, tuple(mistakes)
 
@@ -314,7 +321,7 @@ def format_policy_element(policy: Policy, xml: str = "<domain/>") -> str | None:
     top = _unknown_metadata_parts(xml)
     if policy.managed is not None:
         top.set("manage", "yes" if policy.managed else "no")
-    for key, number in (("priority", policy.priority), ("start-order", policy.start_order)):
+    for key, number in (("priority", policy.priority), ("start-order", policy.start_order), ("boot-wait", policy.boot_wait_s)):
         if number:
             top.set(key, str(number))
     for tag, words in (("together", policy.together), ("apart", policy.apart), ("node", policy.nodes)):

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model import mirrors, need_texts, origin, preferences
+from corolistener.core.model import boot_wait, mirrors, need_texts, origin, preferences
 from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, TPM_STATE, build_vm_later, with_volumes
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.ties import Tie, TieCause
@@ -220,7 +220,7 @@ def inspect_domain(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | 
     if active:
         obstacle = why_cannot_migrate(domain, live, job, rules)
         observed = replace(observed, immovable=obstacle, snapshots=_why_snapshots_block_migration(domain, rules.driver))
-        observed = replace(observed, latched=jobs.may_be_latched(name), unlatched=live.unlatched)
+        observed = replace(observed, latched=jobs.may_be_latched(name), unlatched=live.unlatched, has_agent=live.has_agent)
         observed = replace(observed, job=_with_migration_obstacle(outgoing, domain, live, rules), transfers=transfers)
         if _is_paused_only_by_latch(domain, observed, job, rules.driver):
             observed = replace(observed, pause=Pause.NODE, transfers=False)
@@ -408,6 +408,7 @@ def build_vm_and_why_unmanaged(name: VmName, written: Content, live: Content, ru
             bool(policy.failback),
         ),
     )
+    vm = boot_wait.with_seconds(vm, policy.boot_wait_s)
     why = _why_unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
     return (replace(vm, definition="") if why else vm), why

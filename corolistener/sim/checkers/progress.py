@@ -7,7 +7,8 @@ task must be done TASK_MS after its last obstacle has gone, and RECOVERY_MS late
   of which no member has a replica.
 - For an adoption: a panic; too few intact ledgers.
 - For the start of a VM: the same, and a proof about its lost node, room on a member, its definition, an image lock that the
-  lost node's daemon must release (ten minutes later with agents), earlier VMs of an awaited node, and a move.
+  lost node's daemon must release (ten minutes later with agents), earlier VMs of an awaited node, the boot wait of an
+  earlier VM, and a move.
 
 sim/checkers/health says when a proof is available. Progress is not checked while links are partly blocked, or for a VM that is
 frozen, paused by its user, crashing repeatedly, or left to the manager.
@@ -16,6 +17,7 @@ frozen, paused by its user, crashing repeatedly, or left to the manager.
 from collections.abc import Iterator
 
 from corolistener.core.fencing.endurance import WITH_AGENT_MS
+from corolistener.core.model import boot_wait
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.state import State
@@ -135,6 +137,7 @@ class ProgressChecker(Rule):
             *map(health.provable_at, lost),
             *self._track_image_unlock_times(vm_world, row),
             *self._start_order_waits_until(ledger, row),
+            *self._boot_waits_until(vm_world, ledger, row),
         ]
         return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
 
@@ -148,6 +151,16 @@ class ProgressChecker(Rule):
                 and (awaited_ms := health.longest_wait_for_node_ms(each.node))
             ):
                 yield health.ready_at() + awaited_ms + MOVE_MS
+
+    def _boot_waits_until(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> Iterator[int]:
+        """Yield until when, so far, the VM may have waited for the guests of earlier VMs."""
+        for each in ledger.placements.values() if ledger.ordered else ():
+            wait_ms = boot_wait.seconds_of(each.vm) * 1000
+            if not wait_ms or each.vm.start_order >= row.vm.start_order or each.node not in vm_world.nodes:
+                continue
+            instance = vm_world.nodes[each.node].hypervisor.instances.get(each.vm.name)
+            if instance is not None and instance.running and not instance.has_agent:
+                yield min(self.world.heap.now, instance.booted_at + wait_ms)
 
     def _must_master_place(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> bool:
         """Return whether the master must find a node for this lost VM. A manager that relocates VMs chooses by itself."""

@@ -62,8 +62,16 @@ class GuestHost(StorageClient):
     def continue_migrated_guest(self, source: Instance, arrived: Instance) -> None:
         """Let a migrated guest go on with its boot or its shutdown."""
         arrived.booted_at = source.booted_at
+        arrived.has_agent = source.has_agent
         if source.ends_at is not None:
             self._schedule_guest_shutdown(arrived, source.ends_at)
+
+    def connect_agent(self, name: VmName) -> None:
+        """Let the agent of a running guest connect."""
+        instance = self.instances.get(name)
+        if instance is not None and instance.running:
+            instance.has_agent = True
+            self.report_instance_change(name)
 
     def set_asleep(self, name: VmName, asleep: bool) -> None:
         """Let a running guest suspend itself to memory, or wake it."""

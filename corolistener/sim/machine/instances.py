@@ -4,7 +4,7 @@ import hashlib
 from dataclasses import dataclass, replace
 
 from corolistener.core.ledger.definitions import TEXT_MOST
-from corolistener.core.model import needs, origin, preferences
+from corolistener.core.model import boot_wait, needs, origin, preferences
 from corolistener.core.model.later import with_fields
 from corolistener.core.model.migration.belongings import with_copy
 from corolistener.core.model.needs import build_vm_later
@@ -46,6 +46,7 @@ class Instance:
     - `spent`: True if a migration has failed in its final pause since the latch was closed.
     - `stuck`: True if that has left QEMU in a state that only the daemon's resume or release ends.
     - `heard_in`: the connection that has heard of its arrival by a migration. `rests`: True if it was paused on its source.
+    - `has_agent`: True once the guest's agent has connected.
     """
 
     vm: Vm
@@ -74,6 +75,7 @@ class Instance:
     stuck: bool = False
     heard_in: int | None = None
     rests: bool = False
+    has_agent: bool = False
 
     @property
     def can_migrate(self) -> bool:
@@ -111,6 +113,8 @@ class Instance:
             failback if policy.failback is None else policy.failback,
         )
         self.vm = replace(vm, **given, nodes=vm.nodes if policy.nodes is None else policy.nodes or None, later=later)
+        if policy.boot_wait_s is not None:
+            self.vm = boot_wait.with_seconds(self.vm, policy.boot_wait_s)
         if policy.managed is not None:
             self.let_go = not policy.managed
 
@@ -130,7 +134,7 @@ class Instance:
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
         pause = Pause.USER if labelled else Pause.NODE if self.noted and pause is Pause.CALL else pause
         seen = ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending, reverted=self.reverted)
-        return replace(seen, latched=self.latched, unlatched=self.unlatched)
+        return replace(seen, latched=self.latched, unlatched=self.unlatched, has_agent=self.has_agent)
 
 
 def with_tpm(vm: Vm) -> Vm:

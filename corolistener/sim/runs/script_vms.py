@@ -56,6 +56,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
+from corolistener.core.status.vms import Selection
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.settings.words import parse_milliseconds
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -156,11 +157,11 @@ class VmVerbs:
 
         - `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`
         - `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`
-        - `vm shutdown|resume|sleep|wake NAME ... on n1`
+        - `vm shutdown|resume|sleep|wake|up NAME ... on n1`
 
         `stop` ends the VM at once, and `shutdown` only presses its power button. With `sleep`, the guest suspends itself.
         `vanish` destroys the VM. The VM disappears from the hypervisor's list at once, but the event with the cause arrives 1 s
-        later.
+        later. With `up`, the guest's agent connects.
         """
         options = [word for word in words if "=" in word]
         plain = [word for word in words if "=" not in word]
@@ -193,6 +194,8 @@ class VmVerbs:
                 by_hand.press_power_button(vm_world, name, node)
             case "sleep" | "wake":
                 vm_world.nodes[node].hypervisor.set_asleep(name, verb == "sleep")
+            case "up":
+                vm_world.nodes[node].hypervisor.connect_agent(name)
             case "destroy":
                 vm_world.nodes[node].hypervisor.end_by_hand(name)
             case "crash":
@@ -211,6 +214,13 @@ class VmVerbs:
         named = dict(word.partition("=")[::2] for word in words)
         boots_ms = None if "deaf" in named else parse_milliseconds(named.get("boots", "0s"))
         self.vm_world.users.buttons[VmName(name)] = Button(boots_ms, parse_milliseconds(named.get("ends", "2s")))
+
+    def do_waits(self, name: str) -> None:
+        """Show which VMs boot, and which wait for them, as a node answers: `waits n2`."""
+        vms = self.vm_world.world.daemons[_parse_node(name)].pump.core.list_vms(Selection())["vms"]
+        lines = [f"{vm['name']} boots, for at most {vm['boot_wait_s']} s" for vm in vms if vm["booting"]]
+        lines += [f"{vm['name']} waits for {' '.join(vm['awaited_guests'])}" for vm in vms if vm["awaited_guests"]]
+        self.extra.extend(lines or ["no VM boots or waits"])
 
     def do_ends(self) -> None:
         """Show how each guest has ended so far."""

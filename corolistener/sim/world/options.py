@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from corolistener.core.model import need_texts, preferences
+from corolistener.core.model import boot_wait, need_texts, preferences
 from corolistener.core.model.config import (
     UNTIL_BOOT,
     CloudAddress,
@@ -238,7 +238,7 @@ def parse_vm(name: VmName, words: Sequence[str]) -> Vm:
     """Parse the options of a VM. Raises ValueError.
 
     `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
-    [needs=bridge:vmbr1,...] [storage=other] [prefer=n1:100,...] [failback=yes] [mirrors=NAME,...]`
+    [needs=bridge:vmbr1,...] [storage=other] [prefer=n1:100,...] [failback=yes] [mirrors=NAME,...] [boot-wait=60]`
     """
     options = dict(word.split("=", 1) for word in words)
 
@@ -250,7 +250,7 @@ def parse_vm(name: VmName, words: Sequence[str]) -> Vm:
         need_texts.mirror_need(each) for each in names_in_option("mirrors")
     ]
     needs = build_vm_later(needed) if needed or "needs" in options else NOTHING
-    return Vm(
+    vm = Vm(
         name,
         parse_gib_as_kib(options.get("memory", "4G")),
         int(options.get("cpus", 1)),
@@ -263,12 +263,14 @@ def parse_vm(name: VmName, words: Sequence[str]) -> Vm:
         uuid=uuid_of(options.get("uuid", name)),
         later=preferences.with_preferences(needs, policy.prefer or (), bool(policy.failback)),
     )
+    return boot_wait.with_seconds(vm, policy.boot_wait_s)
 
 
 def parse_policy(words: Sequence[str]) -> Policy:
     """Parse a change of a VM's policy. `none` clears a list. Raises ValueError.
 
-    `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no] [manage=yes|no]`
+    `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no] [manage=yes|no]
+    [boot-wait=60]`
     """
     given = {key: parse_list(text) for key, _, text in (word.partition("=") for word in words)}
     scores = (each.removeprefix("n").replace("=", ":").partition(":") for each in given.get("prefer", ()))
@@ -282,7 +284,8 @@ def parse_policy(words: Sequence[str]) -> Policy:
         "failback": given.get("failback") == ["yes"],
     }
     managed = given["manage"] == ["yes"] if "manage" in given else None
-    return Policy(managed=managed, **{key: value for key, value in values.items() if key in given})
+    boot_wait_s = int(",".join(given["boot-wait"]) or 0) if "boot-wait" in given else None
+    return Policy(managed=managed, boot_wait_s=boot_wait_s, **{key: value for key, value in values.items() if key in given})
 
 
 def parse_optional_ms(text: str) -> int | None:

@@ -19,7 +19,7 @@ FORMS = {
     "ANY": re.compile(".+"),
 }
 TIMING = " ".join(f"{each.name}=" for each in fields(Timing))
-POLICY = "priority= together= apart= nodes= prefer= failback="
+POLICY = "priority= together= apart= nodes= prefer= failback= boot-wait="
 VM = f"{POLICY} memory= cpus= order= uuid= needs= storage= mirrors="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"

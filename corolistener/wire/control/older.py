@@ -82,6 +82,8 @@ def check_arguments_supported(status: Status, verb: str, args: Frame) -> None:
     """Raise RequestRefused if the daemon with this status knows the verb, but would ignore or misread an argument."""
     if status["protocol"] < 4 and verb == "vm-set" and args.keys() & {"prefer", "failback"}:
         raise _daemon_too_old_error("knows no preferred nodes")
+    if status["protocol"] < 10 and verb == "vm-set" and "boot_wait_s" in args:
+        raise _daemon_too_old_error("knows no boot wait")
     if status["protocol"] != 1:
         return
     if verb == "journal-dump" and not args.get("secrets"):

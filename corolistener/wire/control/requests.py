@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 
 from corolistener.core.model.edits import AddNode, AddNodes, EditNode, PushText
-from corolistener.core.model.preference_limits import NODES_MOST, SCORE_MOST
+from corolistener.core.model.preference_limits import BOOT_WAIT_MOST_S, NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.core.protocol.requests import (
     Policy,
@@ -49,11 +49,18 @@ def parse_policy(args: Frame, nodelist: Iterable[NodeId]) -> Policy:
         managed=parse_bool(args, "managed") if args.get("managed") is not None else None,
         prefer=prefer,
         failback=parse_bool(args, "failback") if args.get("failback") is not None else None,
+        boot_wait_s=_parse_boot_wait(args),
     )
     if policy == Policy():
-        keys = "priority, order, together, apart, nodes, prefer, failback or managed"
+        keys = "priority, order, boot_wait_s, together, apart, nodes, prefer, failback or managed"
         raise RequestRefused("bad-request", f"nothing to change: {keys} is missing")
     return policy
+
+
+def _parse_boot_wait(args: Frame) -> int | None:
+    if args.get("boot_wait_s") is None:
+        return None
+    return parse_number(args, "boot_wait_s", 0, BOOT_WAIT_MOST_S)
 
 
 def _parse_preferences(args: Frame) -> tuple[tuple[NodeId, int], ...] | None:

@@ -95,6 +95,7 @@ WISHES = st.builds(
     managed=st.sampled_from([None, True, False]),
     prefer=st.dictionaries(st.integers(1, 9), st.integers(1, 1000)).map(lambda scores: tuple(sorted(scores.items())) or None),
     failback=st.sampled_from([None, True]),
+    boot_wait_s=st.none() | st.integers(1, 600),
 )
 
 
@@ -116,6 +117,11 @@ def test_mistakes_in_wishes_are_told() -> None:
     told = {"manage 'maybe' is neither yes nor no", "priority 'high' is not a number", "node 'x' is not a number"}
     assert set(found.mistakes) == told
     assert (found.policy.priority, found.policy.managed, found.policy.nodes) == (0, None, {3})
+
+
+def test_a_boot_wait_beyond_its_limit_is_ignored() -> None:
+    found = parse_content(frame(metadata=VM.format("boot-wait='601'", "")))
+    assert (found.policy.boot_wait_s, found.mistakes) == (None, ("boot-wait 601 is not between 0 and 600",))
 
 
 def test_a_copy_s_element() -> None:

@@ -1,0 +1,87 @@
+"""A start order that waits for a guest, on real libvirt."""
+
+import json
+
+import pytest
+from released.trees import last_release, tree
+
+from lab import guest_agent
+from lab.install.test_upgrade import one_ledger, switch
+from lab.node import Node
+from lab.stories import PATIENT, noted
+from lab.vm_stories import vms
+from lab.waiting import stays, wait_for
+
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
+
+
+def described(node: Node, name: str) -> dict:
+    return json.loads(node.cli("vm", "show", name, "--json").stdout)
+
+
+def set_boot_wait(node: Node, name: str, word: str, seconds: int) -> None:
+    node.cli("vm", "set", name, "--boot-wait", word)
+    wait_for(lambda: described(node, name)["boot_wait_s"] == seconds, "the row has the boot wait")
+
+
+def test_a_later_vm_starts_when_the_agent_connects_or_the_time_is_over() -> None:
+    with vms() as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.cluster.storage.create_image("db")
+        n3.hypervisor.define("db", guest_agent.with_closed_port("db"))
+        n3.hypervisor.virsh("start", "db")
+        made.cared_for("db")
+        made.start("web", n3)
+        n1.cli("vm", "set", "db", "--nodes", "1,3")
+        n1.cli("vm", "set", "web", "--order", "1", "--nodes", "2,3")
+        set_boot_wait(n1, "db", "10min", 600)
+        wait_for(lambda: "web would start up to 600 s later" in n1.cli("plan", "--lose", "3", check=False).stdout, "plan knows")
+        one_ledger(made)
+
+        n3.power_off()
+        made.runs_on("db", n1)
+        wait_for(lambda: "waits for the boot of db" in n2.cli("why", "vm", "web", check=False).stdout, "why names db")
+        assert "its guest boots" in n2.cli("vm", "show", "db").stdout
+        impatient = n2.cli("vm", "start", "web", "--timeout", "2", check=False)
+        assert impatient.returncode == 3
+        assert "waits for the boot of db" in impatient.stderr
+        assert "vms-held-up" not in n2.cli("status", check=False).stdout
+        stays(lambda: not noted(n2, "vm-started", vm="web"), "web waits", 3)
+        for words in ("why vm web", "vm show db", "vm list", "status"):
+            print(n2.cli(*words.split(), check=False).stdout)
+        guest_agent.open_port(n1, "db")
+        made.runs_on("web", n2, limit=20)  # long before the daemon reads db again by itself
+
+        n1.cli("vm", "stop", "web", "--force")
+        n1.cli("vm", "stop", "db", "--force")
+        set_boot_wait(n1, "db", "15", 15)
+        n1.cli("vm", "start", "db")
+        assert "waits for the boot of db" in n1.cli("vm", "start", "web", timeout=120).stdout
+        assert not described(n1, "db")["booting"]
+
+        set_boot_wait(n1, "db", "none", 0)
+        assert "boot-wait" not in n1.hypervisor.virsh("dumpxml", "--inactive", "db")
+
+
+def test_the_previous_release_keeps_the_boot_wait() -> None:
+    previous = tree(last_release()) or pytest.skip("this checkout has no history")
+    with vms(fencing=PATIENT) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("db", n1)
+        made.start("web", n2)
+        n1.cli("vm", "set", "web", "--order", "1")
+        set_boot_wait(n1, "db", "600", 600)
+        for node in (n2, n3):
+            switch(made, node, previous)
+        assert "older version" in n1.cli("vm", "set", "db", "--boot-wait", "5", check=False).stderr
+
+        n1.cli("vm", "restart", "db", "--force")
+        assert described(n1, "db")["booting"]
+        n1.cli("vm", "restart", "web", "--force")  # its old daemon does not wait
+        n1.cli("vm", "migrate", "db", "--to", "2")
+        n1.cli("vm", "set", "db", "--priority", "3")
+        wait_for(lambda: described(n1, "db")["priority"] == 3, "the old daemon has rewritten the policy")
+        one_ledger(made)
+        assert described(n1, "db")["boot_wait_s"] == 600
+        assert 'boot-wait="600"' in n2.hypervisor.virsh("dumpxml", "--inactive", "db")
+        assert not [line for node in made.cluster.nodes for line in noted(node, "bad-message")]
