@@ -1,0 +1,15 @@
+# The hosts and the values for ansible-setup.yml and ansible-update.yml. List every node of the cluster.
+cluster:
+  hosts:
+    n1:
+      ansible_host: 192.0.2.1
+    n2:
+      ansible_host: 192.0.2.2
+  vars:
+    ansible_user: root
+    ansible_python_interpreter: /usr/bin/python3
+    package: corolistener.deb # the file on this machine, beside the playbook or with its full path
+    nfs_export: 192.0.2.10:/srv/vms
+    share: /srv/vms
+    # Leave --softdog out if the hosts have a hardware watchdog.
+    init_options: --name vms --vms qemu:///system --shared-storage {{ share }} --softdog
