@@ -124,6 +124,8 @@ ON_REAL_MACHINES = {
     "^monitoring: .*# corolistener (settings|notify)": "lab/pages/test_monitoring_page.py",
     "^operations: n.# (apt-get|systemctl|corolistener (node add|join))|# corolistener leave": "lab/install/test_manual.py",
     r"\[versions-differ\]": "lab/install/test_manual.py",
+    "^recipes: .*# (systemctl|upsc) ": "lab/rack/test_ups.py",
+    "^recipes: .*# virt-xml ": "lab/pages/test_recipes_page.py",
     "^storage: # (echo|mkdir) ": "lab/rack/recipe.py",
     "^storage: .*# corolistener (settings|disk) ": "lab/pages/test_storage_page.py",
     "^troubleshooting: .*(# virsh list|did not respond|last reset:|Cannot access)": "lab/pages/test_troubleshooting_page.py",

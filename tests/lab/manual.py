@@ -129,3 +129,9 @@ def lacking(shown: list[str], output: str) -> list[str]:
 def settings(text: str) -> list[str]:
     """Return the examples of corolistener.toml in a text."""
     return re.findall(r"(?ms)^```toml\n(.*?)^```$", text)
+
+
+def files(page: str, heading: str) -> list[dict[str, str]]:
+    """Return each `ini` block of a section as texts by path. A line `# /PATH` begins the text of a file."""
+    blocks = re.findall(r"(?ms)^```ini\n(.*?)^```$", section(page, heading))
+    return [dict(re.findall(r"(?ms)^# (/\S+)\n(.*?)(?=^# /|\Z)", block)) for block in blocks]
