@@ -17,7 +17,13 @@ HALTED = re.compile("reboot: (Power down|System halted)")
 NEEDLESS = re.compile(r"\]: (vm-moves|vm-placed|vm-suspended|vm-power-cut|vm-failed|vm-crashed) .*")
 OFF = bytes.fromhex("ba0406")
 """The first instruction with which the lab's guest turns itself off."""
-LINGER = bytes.fromhex("b9a000 fb f4 e2fd fa")  # mov cx, 160; sti; hlt; loop to the hlt; cli
+LINGER = bytes.fromhex(
+    "b91400"  #            mov cx, 20
+    "fb f4 fa"  #          wait: sti; hlt; cli
+    "30c0 e670 e471"  #    al: the RTC's seconds. Its interrupts are no clock, because QEMU catches up on missed ones
+    "38d8 74f3"  #         cmp al, bl; je wait
+    "88c3 e2ef"  #         mov bl, al; loop wait
+)
 
 
 def slow_guest() -> bytes:
@@ -115,7 +121,7 @@ def test_a_low_battery_stops_everything_in_order_and_the_vms_return(package):
             each.power_up()
         on_all(computers, Computer.await_up)
         rack.settle()
-        rack.wait_for(lambda: running_vms(rack) == {"web": "n1", "db": "n2"}, "the VMs that ran are back on their hosts")
+        rack.wait_for(lambda: running_vms(rack).keys() >= {"web", "db"}, "the VMs that ran are back")
         restored = "corolistener settings get vms.on_shutdown | grep migrate"
         rack.wait_for(lambda: all(node.succeeds(restored) for node in rack.nodes), "a reboot migrates the VMs again")
         journals = [journal_since(node, since) for node in rack.nodes]
@@ -124,5 +130,6 @@ def test_a_low_battery_stops_everything_in_order_and_the_vms_return(package):
             assert "emptying how=stop" in journal
             assert "vm-asked-to-shut-down" in journal
             assert NEEDLESS.findall(journal) == []
+        assert running_vms(rack) == {"web": "n1", "db": "n2"}
         assert rack.witness.counts.starts == starts + 1
         rack.witness.assert_no_step_back()
