@@ -121,6 +121,7 @@ ON_REAL_MACHINES = {
     "# corolistener init --mirror": "lab/install/test_init_mirror.py",
     "^mirrors: # (apt-get|virt-install|corolistener (init|join|mirror create web)) ": "lab/rack/mirror_recipe.py",
     "^mirrors: .*# (virsh|vgcreate|corolistener node add 192)": "lab/rack/test_mirror_life.py",
+    "# apt-get install cockpit": "lab/install/test_cockpit.py",
     "^monitoring: .*# corolistener (settings|notify)": "lab/pages/test_monitoring_page.py",
     "^operations: n.# (apt-get|systemctl|corolistener (node add|join))|# corolistener leave": "lab/install/test_manual.py",
     r"\[versions-differ\]": "lab/install/test_manual.py",
