@@ -17,6 +17,7 @@ from sequences.play import forked
 from corolistener.cli import main
 from corolistener.cli.common import listing, waiting
 from corolistener.cli.mirror import following
+from corolistener.daemon.requests import operators
 from corolistener.effects.mirror import names
 
 from . import pages
@@ -89,6 +90,7 @@ def type_command(site: Site | None, command: Command, cluster: str, root: Path) 
     furthest = "n3" if cluster == MIRRORED else "n1"
     desk = Desk(site, command.host or situation.host or furthest)
     waiting.time = following.time = desk
+    operators.now = lambda: desk.node.daemon.now()  # this machine's uptime may be behind the simulated one
     listing.PATIENCE_S = 60
     names.device = lambda slot: str(root / "device")
     settings = root / "corolistener.toml"
