@@ -13,6 +13,8 @@
     state: "{{ status.stdout | from_json }}"
     node: "{{ state.node.id }}"
     problems: "{{ state.problems | rejectattr('code', 'in', harmless) | map(attribute='text') | list }}"
+    errors: "{{ state.problems | selectattr('level', 'eq', 'error') | list }}"
+    occupied: "{{ state.vms.nodes | selectattr('id', 'eq', state.node.id) | selectattr('vms') | list }}"
     absent: "{{ state.nodes | rejectattr('member') | list }}"
     stale_copies: "{{ state.mirrors | default([]) | map(attribute='copies') | flatten
                       | rejectattr('state', 'eq', 'current') | list }}"
@@ -53,12 +55,14 @@
         DEBIAN_FRONTEND: noninteractive
 
     # Meanwhile, another host may have failed, or a user may have started a VM. The update may have restarted daemons.
-    - name: Check that the other hosts can go on alone
+    - name: Check that this host is empty, and that the others can go on alone
       ansible.builtin.command: corolistener status --json
       register: status
       changed_when: false
       until:
         - status.rc == 0
+        - errors | length == 0
+        - occupied | length == 0
         - absent | length == 0
         - stale_copies | length == 0
         - unprotected | selectattr('unknown') | list | length == 0
