@@ -103,9 +103,12 @@ def use_the_buttons_of_a_vm(page: Cockpit, rack: Cluster, first: Host, second: H
     page.press("#cancel")
     assert page.in_page("commands") == []
 
+    page.in_page(f"window.migrate = document.querySelector({json.dumps(button('migrate', 'web'))}), null")
     page.press(button("stop", "web"))
     agree(page, "Stop web?")
     close_report(page, "", "web is off")
+    page.shows("Start", within="table.vms")
+    assert page.in_page("migrate.dataset.action") == "migrate", "a refresh has given a button another command"
     page.press(button("start", "web"), clicks=2)
     page.in_page(f"document.querySelector({json.dumps(button('start', 'web'))})?.click()")
     open_tab(page, "events")  # the command outlasts the change of the page
