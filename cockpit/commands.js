@@ -15,6 +15,7 @@ const ACTIONS = {
   "end-maintenance": {words: node => ["maintenance", node, "off"]},
 };
 const COMPLAINT = /^corolistener: /;
+const CAVEAT = /is in maintenance, but |; its power was cut/;  // results of cli/vms/progress.py and waiting.py with exit status 0
 const EXIT_NOT_YET = 3;
 const busy = new Set();  // the keys of the buttons whose question is open, or whose command runs
 
@@ -79,7 +80,7 @@ async function runAndReport(words, title) {
   text.textContent = kept.map(line => line.replace(COMPLAINT, "")).join("\n");
   let tone = "ok";
   if (error && error.exit_status !== EXIT_NOT_YET) tone = "bad";
-  else if (kept.some(line => COMPLAINT.test(line))) tone = "warn";
+  else if (kept.some(line => COMPLAINT.test(line) || CAVEAT.test(line))) tone = "warn";
   report.classList.replace("idle", tone);
   closer.hidden = false;
 }

@@ -78,6 +78,13 @@ def define_and_start(host: Host, xml: str) -> None:
     host.run(["virsh", "start", xml.split("<uuid>")[1].split("</uuid>")[0]])
 
 
+def start_unprotected_vm(rack: Cluster, host: Host, name: str) -> None:
+    image = f"/var/lib/libvirt/images/{name}.img"
+    rack.storage.create_image(name)
+    host.run(["cp", f"{SHARED}/{name}.img", image])
+    define_and_start(host, domain_xml(name, image, kvm=False))
+
+
 def open_tab(page: Cockpit, name: str) -> None:
     link = f"nav a[href='#/{name}']"
     page.press(link)
@@ -132,15 +139,18 @@ def use_the_buttons_of_a_vm(page: Cockpit, rack: Cluster, first: Host, second: H
     assert (homes(first)["web"], rack.storage.counts("web").starts) == (second.name, 3)
 
 
-def drain_and_be_refused(page: Cockpit, first: Host, second: Host, shots: Path) -> None:
+def drain_and_be_refused(page: Cockpit, rack: Cluster, first: Host, second: Host, shots: Path) -> None:
     before = homes(first)
+    start_unprotected_vm(rack, second, "local")
+    open_tab(page, "vms")
+    page.shows("Not managed: 1", "/var/lib/libvirt/images")
     open_tab(page, "")
     page.press(button("drain", second.name))
     page.shows(f"if {second.name} were drained", "web", within="dialog[open]")
     page.photograph(shots / "question.png")
     assert homes(first) == before
     page.press("#agree")
-    close_report(page, "", f"{second.name} is in maintenance")
+    close_report(page, "warn", f"{second.name} is in maintenance, but", "local")
     assert set(homes(first).values()) == {first.name}
 
     open_tab(page, "vms")
@@ -149,6 +159,8 @@ def drain_and_be_refused(page: Cockpit, first: Host, second: Host, shots: Path) 
     page.shows("maintenance", within="#reports .bad")
     page.photograph(shots / "refusal.png")
     close_report(page, "bad", "Migrate: db")
+    second.run(["virsh", "destroy", "local"])
+    second.run(["virsh", "undefine", "local"])
 
     open_tab(page, "")
     page.press(button("end-maintenance", second.name))
@@ -160,8 +172,7 @@ def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
     rack.storage.create_image("odd")
     rack.storage.image("odd").chmod(0o666)
     define_and_start(first, domain_xml("odd", kvm=False).replace("<name>odd<", f"<name>{escape(ODD)}<"))
-    first.run(["cp", f"{SHARED}/odd.img", "/var/lib/libvirt/images/scratch.img"])
-    define_and_start(first, domain_xml("scratch", "/var/lib/libvirt/images/scratch.img", kvm=False))
+    start_unprotected_vm(rack, first, "scratch")
     open_tab(page, "vms")
     page.shows(ODD, "Not managed: 1", "scratch", "/var/lib/libvirt/images")
     page.press("[type=search]")
@@ -241,7 +252,7 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
         assert link == f"https://{second.address}:9090/machines#/vm?name=mail&connection=system"
 
         use_the_buttons_of_a_vm(page, rack, first, second)
-        drain_and_be_refused(page, first, second, tmp_path)
+        drain_and_be_refused(page, rack, first, second, tmp_path)
         use_odd_names(page, rack, first)
         outlast_failures(page, first, second, tmp_path)
         assert [each for each in page.complaints if "corolistener" in each] == []
