@@ -168,6 +168,19 @@ def drain_and_be_refused(page: Cockpit, rack: Cluster, first: Host, second: Host
     wait_for(lambda: homes(first) == before, "the VMs have returned", every=0.5)
 
 
+def log_out_during_a_drain(page: Cockpit, first: Host, second: Host) -> None:
+    before = homes(first)
+    page.press(button("drain", second.name))
+    page.in_page("""const reports = document.getElementById("reports");
+        new MutationObserver(() => /no longer accepts|left on/.test(reports.innerText) && cockpit.logout(true))
+            .observe(reports, {childList: true, subtree: true})""")
+    agree(page, f"Drain {second.name}?")
+    wait_for(lambda: not servers(first), "the session has ended")
+    wait_for(lambda: homes(first) == dict.fromkeys(before, first.name), "the cluster has finished the drain", every=0.5)
+    first.run(["corolistener", "maintenance", second.name, "off"])
+    wait_for(lambda: homes(first) == before, "the VMs have returned", every=0.5)
+
+
 def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
     rack.storage.create_image("odd")
     rack.storage.image("odd").chmod(0o666)
@@ -236,6 +249,10 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
         assert (page.text("#page"), sockets(first)) == ("", [])
         assert page.in_page("runCommand(['vm', 'stop', 'web']).then(done => { window.problem = done.error.problem; }), 1")
         wait_for(lambda: page.in_page("window.problem") == "access-denied", "Cockpit refuses a command")
+
+    with Cockpit(first) as page:
+        page.log_in(administrative=True)
+        log_out_during_a_drain(page, first, second)
 
     with Cockpit(first) as page:
         page.log_in(administrative=True)
