@@ -2,7 +2,8 @@
 
 The node that starts a VM with a boot wait reports it as `booting`, until its guest agent connects or the time is over. A node
 whose VMs wait for that report also counts the time, because the report can outlast a daemon that hangs, and a restart renews
-it. Nothing is stored: if the instance or the daemon goes, the wait ends early.
+it. Both read the boot wait from the VM's row each time, so a new value applies at once. Nothing is stored: if the instance or
+the daemon goes, the wait ends early.
 """
 
 from collections.abc import Iterable
@@ -16,7 +17,16 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.vms.instance import GuestBoot, Instance, Operation
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, VmName
+
+
+def _end_of_wait(s: LedgerScope, name: VmName, since: Instant) -> Instant:
+    """Return when a wait for this VM's guest ends, if it has begun at `since`."""
+    row = s.replica.ledger.placements.get(name)
+    if row is None:
+        return since
+    return Instant(since + boot_wait.seconds_of(row.vm) * 1000)
+
 
 # -- the node of the guest
 
@@ -26,8 +36,8 @@ def on_operation_finished(s: VmsScope, instance: Instance, outcome: Outcome) -> 
     if instance.operation is not Operation.START or outcome.result is not Result.DONE:
         return
     row = s.replica.ledger.row_of(instance.vm)
-    if row is not None and (seconds := boot_wait.seconds_of(row.vm)):
-        instance.boot = GuestBoot(seconds * 1000)
+    if row is not None and boot_wait.seconds_of(row.vm):
+        instance.boot = GuestBoot()
 
 
 def track_boot(s: VmsScope, instance: Instance, now: Instant) -> None:
@@ -35,18 +45,18 @@ def track_boot(s: VmsScope, instance: Instance, now: Instant) -> None:
     boot = instance.boot
     if boot is None:
         return
-    if boot.until is None and instance.state is VmState.RUNNING:
-        boot.until = Instant(now + boot.wait_ms)
-    if instance.has_agent or (boot.until is not None and now >= boot.until):
+    if boot.since is None and instance.state is VmState.RUNNING:
+        boot.since = now
+    if instance.has_agent or any(now >= at for at in recheck_times(s, instance)):
         instance.boot = None
         s.instances.turn += 1
 
 
-def recheck_times(instance: Instance) -> list[Instant]:
+def recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
     """Return when the instance's boot ends without an agent."""
-    if instance.boot is None or instance.boot.until is None:
+    if instance.boot is None or instance.boot.since is None:
         return []
-    return [instance.boot.until]
+    return [_end_of_wait(s, instance.vm.name, instance.boot.since)]
 
 
 # -- the nodes that wait
@@ -82,5 +92,10 @@ def track_awaited_order(s: VmsScope, waiting: Iterable[Vm], now: Instant) -> int
         return None
     earlier = [vm for vm in booting_vms(s) if vm.start_order < last]
     for vm in earlier:
-        awaited.setdefault(vm.name, Instant(now + boot_wait.seconds_of(vm) * 1000))
-    return min((vm.start_order for vm in earlier if now < awaited[vm.name]), default=None)
+        awaited.setdefault(vm.name, now)
+    return min((vm.start_order for vm in earlier if now < _end_of_wait(s, vm.name, awaited[vm.name])), default=None)
+
+
+def wait_deadlines(s: VmsScope) -> list[Instant]:
+    """Return when this node's waits for guests end."""
+    return [_end_of_wait(s, name, since) for name, since in s.instances.awaited_guests.items()]

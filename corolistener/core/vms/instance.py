@@ -77,10 +77,9 @@ class Shutdown:
 
 @dataclass(slots=True)
 class GuestBoot:
-    """The boot of a guest for which later VMs wait (core/vms/boots). `until` is None before the guest runs."""
+    """The boot of a guest for which later VMs wait (core/vms/boots). `since` is None before the guest runs."""
 
-    wait_ms: int
-    until: Instant | None = None
+    since: Instant | None = None
 
 
 class ReportedFields(NamedTuple):

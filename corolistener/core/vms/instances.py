@@ -85,7 +85,7 @@ class Instances:
     """The VMs that are placed here but not running, or that are moving. Their next step may depend on other members'
     inventories."""
     awaited_guests: dict[VmName, Instant] = field(default_factory=dict)
-    """The booting VMs for which VMs of this node have waited, each with the end of that wait (core/vms/boots)."""
+    """The booting VMs for which VMs of this node have waited, each with the start of that wait (core/vms/boots)."""
     compared: Memo = field(default_factory=Memo)
     """Cache key: the inputs of the last inventory that was built. An unchanged key means that no new inventory is needed."""
     looked: Memo = field(default_factory=Memo)

@@ -280,7 +280,7 @@ def _waiting_inputs(s: VmsScope, upto: int, now: Instant) -> WaitingInputs:
         committed=upto,
         ledger_version=s.replica.version,
         expected_nodes=start_grace.expected_nodes(s, now),
-        boot_waits_expired=[now >= at for at in s.instances.awaited_guests.values()],
+        boot_waits_expired=[now >= at for at in boots.wait_deadlines(s)],
     )
 
 
@@ -537,7 +537,7 @@ def _all_recheck_times(s: VmsScope) -> list[Instant]:
 
 def _instance_recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
     at = pauses.recheck_times(instance) + shutdowns.recheck_times(s, instance) + latches.release_times(s, instance)
-    at += boots.recheck_times(instance)
+    at += boots.recheck_times(s, instance)
     failed = instance.failures
     if instance.ticket is None and (failed.attempts or failed.crashes or failed.marks):
         at.append(failed.retry_at)
@@ -551,7 +551,7 @@ def _instance_recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:
 def next_deadlines(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
     at = _all_recheck_times(s) + arrivals.next_deadlines(s) + inventory.next_deadlines(s)
-    at += s.instances.awaited_guests.values()
+    at += boots.wait_deadlines(s)
     if s.instances.any and (over := node_abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:
