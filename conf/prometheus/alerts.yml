@@ -115,7 +115,7 @@ groups:
           runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
 
       - alert: CorolistenerVmsWaiting
-        expr: max by (cluster) (sum without (reason) (corolistener_vms_waiting)) > 0
+        expr: max by (cluster) (sum without (reason) (corolistener_vms_waiting{reason!="boot-wait"})) > 0
         for: 3m
         labels: {severity: critical}
         annotations:

@@ -85,7 +85,7 @@ HISTOGRAMS = {
 }
 BOUNDS_S = (0.5, 1, 2, 3, 5, 7.5, 10, 15, 30, 60, 120, 300, 900, 3600)
 STATES = ("running", "starting", "suspended", "in-doubt", "held", "lost", "down", "off")
-REASONS = (*render.NOT_STARTED, "starting", "suspended", "in-doubt", "down")
+REASONS = (*render.NOT_STARTED, "boot-wait", "starting", "suspended", "in-doubt", "down")
 BEATS = {"moves": True, "runs-vms": True, "released": True, "still": False, "no-path": False, "unreadable": False}
 EARLIER, SPREAD_S, RETRY_S = 20, 0.25, 60.0
 """How many incidents from before its start the process reads. Seconds for each node over which the nodes spread their reading
@@ -341,7 +341,8 @@ def _vm_samples(snapshot: Snapshot) -> Iterator[Sample]:
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})
     for vm in filter(is_waiting_to_run, snapshot.vms.values()):
         if vm["state"] != "held":
-            waiting[vm["why"] or vm_text.state_word(vm)].append(ages.get(vm["name"], 0))
+            reason = "boot-wait" if vm["awaited_guests"] else vm_text.state_word(vm)
+            waiting[vm["why"] or reason].append(ages.get(vm["name"], 0))
     for reason, waited_ms in waiting.items():
         yield "vms_waiting", [reason], len(waited_ms)
         yield "vms_waiting_longest_seconds", [reason], max(waited_ms, default=0) / 1000

@@ -204,6 +204,7 @@ tests:
       - {values: 2 2 0x7, series: 'corolistener_vms_waiting{job="corolistener", instance="b", cluster="c", reason="no-proof"}'}
       - {values: 0 0 2x7, series: 'corolistener_vms_waiting{job="corolistener", instance="a", cluster="c", reason="panic"}'}
       - {values: 0 0 2x7, series: 'corolistener_vms_waiting{job="corolistener", instance="b", cluster="c", reason="panic"}'}
+      - {values: 1x9, series: 'corolistener_vms_waiting{job="corolistener", instance="a", cluster="c", reason="boot-wait"}'}
       - {values: 0 0 1x7, series: 'corolistener_panic{job="corolistener", instance="a", cluster="c"}'}
       - {values: 0 0 1x7, series: 'corolistener_panic{job="corolistener", instance="b", cluster="c"}'}
     promql_expr_test:

@@ -136,6 +136,12 @@ def test_without_a_quorum_or_a_daemon_nothing_outdated_is_served(tmp_path: Path)
     assert values(served) == {"up n1": 0}
 
 
+def test_a_wait_for_a_guest_has_its_own_reason(tmp_path: Path) -> None:
+    vms = ("vm create db on n3 boot-wait=600", "vm create web on n3 order=1", "settle")
+    found = values(Metrics(Completed(tmp_path, "nodes 3", "vms agents", "boot", "settle", *vms, "kill n3", "advance 30s")))
+    assert (found["vms_waiting boot-wait"], found["vms_waiting starting"]) == (1, 0)
+
+
 def test_more_vms_and_strange_names_add_no_series(tmp_path: Path) -> None:
     served = Metrics(watcher := Completed(tmp_path, *CLUSTER, *LOSS))
     before, old = values(served), watcher.snapshot
