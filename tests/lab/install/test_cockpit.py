@@ -26,6 +26,8 @@ pytestmark = [pytest.mark.long, pytest.mark.skipif(bool(NO_BROWSER), reason=NO_B
 
 ODD = """--force "a" 'b' <script>$(id)+%41&"""
 DARK, LIGHT = "rgb(13, 18, 27)", "rgb(243, 245, 249)"
+# Debian 13's Cockpit shows no console for a VM without a screen.
+SCREEN = "<graphics type='vnc' autoport='yes' listen='127.0.0.1'/>"
 # Records the words of each command that the page starts.
 RECORD = """window.commands = [];
     cockpit.spawn = (spawn => (words, options) => (commands.push(words), spawn(words, options)))(cockpit.spawn); null"""
@@ -184,7 +186,8 @@ def log_out_during_a_drain(page: Cockpit, first: Host, second: Host) -> None:
 def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
     rack.storage.create_image("odd")
     rack.storage.image("odd").chmod(0o666)
-    define_and_start(first, domain_xml("odd", kvm=False).replace("<name>odd<", f"<name>{escape(ODD)}<"))
+    xml = domain_xml("odd", kvm=False).replace("<name>odd<", f"<name>{escape(ODD)}<")
+    define_and_start(first, xml.replace("</devices>", f"{SCREEN}</devices>"))
     start_unprotected_vm(rack, first, "scratch")
     open_tab(page, "vms")
     page.shows(ODD, "Not managed: 1", "scratch", "/var/lib/libvirt/images")
@@ -277,6 +280,7 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
         page.press(console(ODD))
         machines = """document.querySelector('iframe[name$="/machines"]')?.contentDocument.body?.innerText ?? ''"""
         wait_for(lambda: all(each in page.value(machines) for each in (ODD, "Console")), "Cockpit shows the VM", every=0.5)
+        page.photograph(tmp_path / "console.png")
 
         (old,) = sockets(first)
         page.open(f"{ADDRESS}/corolistener")
