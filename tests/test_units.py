@@ -168,6 +168,8 @@ def test_systemctl_accepts_the_changes_of_units_that_are_advised(tmp_path):
     for name in ("corosync", "corosync-qdevice", "pacemaker", "manager"):
         (units / f"{name}.service").write_text("[Install]\nWantedBy=multi-user.target\n")
     text = "\n".join([*qdevice.START, *qdevice.STOP, *(page.read_text() for page in ROOT.glob("docs/*/*.md"))])
+    for name, unit in re.findall(r"(?ms)^# /etc/systemd/system/([\w-]+\.service)\n(.*?)^(?:# /|```)", text):
+        (units / name).write_text(unit)
     for command in sorted(set(re.findall(r"systemctl ((?:add-wants|enable|disable|mask) [^`#&\n]+)", text))):
         assert "/" not in command, "a running systemd takes no path here"
         subprocess.run(["systemctl", f"--root={tmp_path}", *command.replace("--now", "").split()], check=True)

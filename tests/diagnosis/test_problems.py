@@ -101,7 +101,7 @@ def test_a_start_that_is_in_doubt_blocks_the_failover():
 @pytest.fixture(scope="module")
 def watcher():
     made = SimpleNamespace(snapshot=Snapshot())
-    made.pages = Pages(made, None, "")
+    made.pages = Pages(made, None, "", in_cockpit=False)
     return made
 
 
