@@ -1,4 +1,4 @@
-"""The figures that the README shows. `python -m bench.headlines COMMIT` names those that are older than this commit.
+"""The main figures. `python -m bench.headlines COMMIT` names those that are older than this commit.
 
 scripts/release runs it before any tool is installed, so it imports only the standard library.
 """

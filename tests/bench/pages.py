@@ -9,7 +9,7 @@ from lab.machine import CHECKOUT
 
 from bench import migrations, place
 from bench.figures import Row
-from bench.headlines import AT_REST, CPU, HEADLINES, LAUNCH, RECIPE, TEN_VMS, WAKE_UPS
+from bench.headlines import AT_REST, CPU, HEADLINES, LAUNCH, POWER_LOSS, RECIPE, RUNS, TEN_VMS, WAKE_UPS
 from bench.peers import OURS, PACEMAKER
 from bench.place import Run
 
@@ -24,6 +24,7 @@ LEAST_ROUNDS = 5
 PROGRAMS = (OURS, PACEMAKER)
 OF_RECIPE = (RECIPE, LAUNCH)
 COMPARED = tuple((part, what) for part, names in HEADLINES.items() if part != RECIPE for what in names)
+IN_README = ((POWER_LOSS, f"{RUNS}, defaults"), *((AT_REST, what) for what in HEADLINES[AT_REST]))
 DETAILS = ((AT_REST, f"{CPU}, of which corosync, {TEN_VMS}"), (AT_REST, f"{WAKE_UPS}, {TEN_VMS}"))
 MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migrations.PAUSE, migrations.DRAIN))
 MOVERS = (OURS, migrations.PLAIN)
@@ -99,7 +100,7 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Writes to a mirror": compared(runs, WRITES, DEVICES),
         "Measure it yourself": origins(runs),
     }
-    readme = {"Figures": compared(runs, COMPARED)}
+    readme = {"Figures": compared(runs, IN_README)}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():

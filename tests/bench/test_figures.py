@@ -59,8 +59,8 @@ def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
     before, new = place.read(top), measured("peers/defaults", 5)
     pages.record(new, top)
     assert place.read(top) == {**before, **new}
-    page, readme = ((top / name).read_text() for name in (pages.PAGE, pages.README))
-    assert all("| node killed → its VM runs (ms) | 7654 | 7654 |\n" in text for text in (page, readme))
+    page = (top / pages.PAGE).read_text()
+    assert "| node killed → its VM runs (ms) | 7654 | 7654 |\n" in page
     assert " other host | 7654 ms | 7654 to 7654 |\n" in pages.listed(measured("storage/readme", 5), pages.OF_RECIPE)
     assert "| `peers/defaults` | abcd1234 | a machine |\n" in page
     assert "detail" not in page
@@ -77,7 +77,8 @@ def test_a_page_shows_no_figure_with_fewer_than_five_rounds(top: Path) -> None:
         assert any("7654" in text for _, text in pages.rendered(measured(part, 5)))
     assert place.read(top) == before
     pages.record({**measured(pages.AT_REST, 1), **measured("xapi", 1)}, top)
-    assert "CPU at rest, ten VMs (ms) | 7654 |" in (top / pages.PAGE).read_text()
+    for name in (pages.PAGE, pages.README):
+        assert "CPU at rest, ten VMs (ms) | 7654 |" in (top / name).read_text()
 
 
 def test_too_few_rounds_are_refused_before_the_run() -> None:
