@@ -1,6 +1,6 @@
 """Tests the shipped systemd unit.
 
-The unit has the hardening options of daemon.md#hardening, but none that would break hooks or fence agents. It restarts a
+The unit has hardening options, but none that would break hooks or fence agents. It restarts a
 repeatedly crashing daemon with an increasing back-off.
 """
 
@@ -23,7 +23,20 @@ from corolistener.host.systemd import LEAVE_S, stop_timeout_s
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
 DROP_IN = ROOT / "conf/corosync.service.d/corolistener.conf"
-DECISION = (ROOT / "docs/internals/daemon.md").read_text().partition("\n### Hardening\n")[2].partition("\n#")[0]
+REFUSED = {
+    "A mount namespace hides what a hook mounts, and the lock files, devices and sysctls": """
+        PrivateTmp PrivateDevices PrivateMounts ProtectSystem ProtectHome ProtectProc ProcSubset ProtectKernelTunables
+        ProtectKernelModules ProtectKernelLogs ProtectControlGroups ReadWritePaths InaccessiblePaths""",
+    "They forbid unlisted devices, and the watchdog can have any name": "ProtectClock DevicePolicy DeviceAllow",
+    "Address, shared memory and users are the host's": "ProtectHostname PrivateIPC PrivateNetwork PrivateUsers IPAddressDeny",
+    "`ip netns`, virtiofsd and passt create namespaces": "RestrictNamespaces",
+    "It forbids SELinux transitions, sudo and setuid programs": "NoNewPrivileges",
+    "QEMU, Java and databases generate code": "MemoryDenyWriteExecute",
+    "The event loop and QEMU use real-time priority": "RestrictRealtime",
+    "Hooks would create files differently than in a shell": "RestrictSUIDSGID UMask",
+    "Tools of hardware vendors are often 32-bit programs": "SystemCallArchitectures",
+}
+"""The options that would break hooks or fence agents, by reason."""
 USED = ("CapabilityBoundingSet", "LockPersonality", "RestrictAddressFamilies", "SystemCallFilter", "SystemCallErrorNumber")
 needs_systemd = pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 
@@ -34,14 +47,6 @@ def options(path: Path) -> dict[str, list[str]]:
         if (match := re.fullmatch(r"([A-Z]\w+)=(.*)", line)) is not None:
             found.setdefault(match[1], []).append(match[2])
     return found
-
-
-def refused() -> set[str]:
-    """Return the systemd options that the table in daemon.md#hardening marks with "no"."""
-    rows = [line.split("|") for line in DECISION.splitlines() if line.startswith("| `")]
-    return {
-        word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])
-    }
 
 
 @pytest.mark.parametrize("path", [UNIT, DROP_IN, ROOT / "conf/corolistener-keeper.service"])
@@ -80,9 +85,9 @@ def test_the_options_are_there() -> None:
 
 @pytest.mark.parametrize("path", [UNIT, DROP_IN])
 def test_nothing_is_taken_from_hooks_and_agents(path: Path) -> None:
-    assert len(refused()) > 20
+    refused = " ".join(REFUSED.values()).split()
     found = options(path)
-    assert {name for name in refused() if found.get(name, ["no"]) != ["no"]} == set()
+    assert {name for name in refused if found.get(name, ["no"]) != ["no"]} == set()
 
 
 @needs_systemd
@@ -105,7 +110,6 @@ def test_the_figure_is_the_measured_one(tmp_path: Path) -> None:
     assert with_them < without
     if version and version[1] == "252":
         assert f"{without:g} without these lines, {with_them:g} with them" in text
-        assert f"{without:g} without these options and {with_them:g} with them" in DECISION.replace("\n", " ")
 
 
 @needs_systemd

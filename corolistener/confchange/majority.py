@@ -1,5 +1,14 @@
 """Decides whether one node's corosync.conf must give way to the file of the other nodes (configuration.md#reloads). Pure
-functions."""
+functions.
+
+The node needs the same file from more than half of all nodes, so neither node of a pair gives way. It keeps a copy of its own.
+
+- A file stays if it differs only in settings that cannot break the ring, or if the daemon itself has stored it. So does a file
+  with a higher config_version that cuts no link.
+- A file that lacks a node, or has another address or other encryption, is replaced. corosync is restarted by SIGTERM, because a
+  request to reload would travel through the stalled ring.
+- A file with other votes, timers or additional nodes, or with a syntax error, is replaced, and corosync reloads.
+"""
 
 from collections.abc import Mapping
 

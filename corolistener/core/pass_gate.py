@@ -1,4 +1,19 @@
-"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (daemon.md#passes)."""
+"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (daemon.md#passes).
+
+The core is level-triggered: a pass (core/steps) evaluates the whole state. A pass after every event would be correct, but
+almost every event is a heartbeat that leaves nothing to do. Skipping needs a lease in a stable view, and three conditions:
+
+- A pass that had nothing to do is followed by another such pass. Random runs repeat skipped passes to check that.
+- Everything that depends on time returns a deadline. If new code forgets that, random runs report "did not settle".
+- The election is repeated within one step until it is stable, because a node with an edited file is eligible only as master.
+
+If a bug violates a condition, a pass still runs within `lease_ms`.
+
+With a pass after each event, many new VMs would cost the square of their number. So in a *burst*, the events of adoptions share
+passes, and a new VM is protected some seconds later. Heartbeats, the lease, the watchdog, moves and starts do not wait. A limit
+on all passes would slow every failover. A limit on messages in flight would batch nothing, because the ring is faster than a
+pass.
+"""
 
 from typing import NamedTuple
 

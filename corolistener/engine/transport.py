@@ -11,6 +11,12 @@ from the first part. As a result, all members receive the messages in the same o
 
 The first release cannot read parts. Its daemon is no member, but must get whole Hellos, or it may fence a member
 (safety rule 57).
+
+Safety rule 5, heartbeats come first: No message of the core is lost, and no heartbeat waits behind long messages. Otherwise a
+healthy node would lose its lease.
+
+A node is not declared absent while its parts arrive, because its Hello may be queued behind them. A message that cannot be
+encoded breaks the node (safety rule 10).
 """
 
 from collections import deque

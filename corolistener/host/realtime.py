@@ -1,4 +1,12 @@
-"""Gives real-time priority to the threads that must run on time to renew the lease."""
+"""Gives real-time priority to the threads that must run on time to renew the lease.
+
+Behind ordinary processes, a takeover takes tens of milliseconds instead of two. Without permission, the daemon is slower but as
+safe. The unit has no `CPUSchedulingPolicy=`, because systemd would then not start it. A preempted worker that holds the
+interpreter lock still delays the event loop.
+
+`WatchdogSec=` ends a loop that is stuck. Nothing ends a loop that never pauses, but the kernel reserves 5 % of the processor
+for other processes. `LimitRTTIME=` would end both, and must allow more than the longest step.
+"""
 
 import posix  # not `os`, because cli/restart_priority needs this module before any slow import
 

@@ -1,6 +1,10 @@
 """The MessagePack packets that daemons exchange for their clients' ports and barriers (daemon.md#ports).
 
 Newer versions may append fields to each structure.
+
+All ports and barriers share one CPG group. With a group per port, every daemon would join all 255 to learn of listeners, each
+with megabytes of shared memory, and groups have no common order. The cost: every node decodes every packet, and a busy port
+delays the others.
 """
 
 from typing import Annotated

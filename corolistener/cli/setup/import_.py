@@ -4,6 +4,9 @@ corosync keeps running. Once corolistener runs on all nodes, one transaction upd
 lacks lines without which corosync 3 has no quorum, they are added first, and corosync is restarted.
 """
 
+# A restart of corosync would stop Pacemaker, or reset a Proxmox node. A change on one node with `corosync-cfgtool -R` would
+# make the versions differ, and corosync exit.
+
 import argparse
 import contextlib
 import socket

@@ -7,6 +7,12 @@
 
 All members count the votes, so any master can do step 3. An offer ends with its term. The asking node then learns from the next
 committed term whether the offer has won, and repeats it otherwise.
+
+The transaction of corosync.conf would not fit: it installs before the commit, and so needs rollbacks. It would also send the
+text over a ring that may be unencrypted.
+
+The committed row also wins over a higher version on a node that a recovery has left out. Only a ledger without that row takes a
+node's file: the highest version among the members.
 """
 
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""Skips a computation if its inputs have not changed."""
+"""Skips a computation if its inputs have not changed.
+
+If a step reads a value that its key lacks, its decision waits for the next unrelated change. To add an input, add a field to
+the key, and a story in which only that value changes. Give the story `repeats=20`, so that the simulator repeats skipped passes
+with empty memos. The story must fail if the field is a constant.
+"""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,8 @@
-"""Forwards operator requests to the master. Every request gets exactly one final answer within a time limit."""
+"""Forwards operator requests to the master. Every request gets exactly one final answer within a time limit.
+
+If the master is lost, the outcome is unknown. `fence --confirm`, `panic` and `recover` do not come this way, because they are
+needed when no master can act. Every member keeps them, and the asked node answers when the ledger shows the result.
+"""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -3,6 +3,12 @@ configuration.md#votes).
 
 Each configuration transaction adds or removes only one vote. Then every majority before a step shares a node with every
 majority after it. The functions refuse a request by raising RequestRefused.
+
+corosync announces votes and expected votes in any order. So a step is refused unless the quorum holds with the lower votes and
+the higher threshold. Completed steps stay after an interruption.
+
+`votequorum_setexpected` is not used: it is lost at a restart, and can make two partitions quorate. So `expected` cannot revive
+a minority.
 """
 
 from collections.abc import Mapping

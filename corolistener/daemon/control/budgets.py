@@ -1,6 +1,13 @@
 """Limits the resources of clients: connections, event loop time, memory and log lines (safety rule 6).
 
 There are three classes of clients. Each class has its own budget, so one class cannot starve another.
+
+Safety rule 6, clients wait: Clients do not delay decisions. The lease holds only while the event loop runs in time, so a client
+that has used up its budget waits.
+
+Root's commands and libvirt's hook use the admin socket, and never wait behind a reader. That socket has no budget of time, so
+it offers no events or ports. asyncio's transports are not used, because they copy outside any budget: 2,000 of them can hold
+600 MB. A second process for clients would need a copy of the core's state, and supervision.
 """
 
 import json

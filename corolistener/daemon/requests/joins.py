@@ -2,6 +2,15 @@
 
 If joining would harm the cluster or the machine, the request is refused before anything changes. The error message explains how
 to fix the problem. This module also removes nodes that have left with `corolistener leave --remove`.
+
+A new machine lacks the cluster's key, so it proves a random token (wire/pull). TLS would need certificates first, Python 3.11
+has no TLS with a pre-shared key, and a token derived from the key could not be invalidated.
+
+One machine joins at a time, because two absent nodes could cost the quorum. A member with mirrors first answers with its terms,
+which spends no token and reveals no secret.
+
+A node that has left cannot take part in its own removal, so it asks a member here. Anyone with the key can thus remove a
+stopped node. The token of a failed `join` removes only a node that this member has added.
 """
 
 import asyncio

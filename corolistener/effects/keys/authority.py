@@ -2,6 +2,10 @@
 
 A CA's private key is derived from the key that the nodes share, and is stored nowhere. So every node can issue its own
 certificate, and a new shared key means new CAs. This module is imported late, because `cryptography` is large.
+
+A random CA key would be a second secret to copy and rotate. libvirt and QEMU have separate CAs, because QEMU can read its own
+key, which must not give root access through libvirt. Certificates do not expire: libvirtd would not start with an expired one,
+and an intruder can issue new ones anyway.
 """
 
 import datetime

@@ -2,6 +2,18 @@
 
 Every step is idempotent, and stores its result on disk, so a rotation can be resumed after any crash. All nodes finish a step
 before any node starts the next step. So each node always accepts the key and the certificate that any other node uses.
+
+corosync reads the key file at every reload, so replacing it node by node could split the ring. The steps are:
+
+    step         files                                          ring  pull and TLS use  and accept
+    offer        authkey.next is written                        old   old               both
+    transaction  corosync.conf gets `keyfile: authkey.next`     new   old               both
+    switch       authkey is replaced; kept as authkey.previous  new   new               both
+    transaction  `keyfile` is removed from corosync.conf        new   new               both
+    retire       authkey.previous and authkey.next are deleted  new   new               new
+
+Each transaction waits for the end of its probation, because a later rollback would split the ring. A key exchange would not
+hide the new key from a holder of the old one, who can join the ring.
 """
 
 import threading
