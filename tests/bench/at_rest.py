@@ -1,4 +1,9 @@
-"""What a node with VMs costs at rest, against the last release and Pacemaker. docs/reference/performance.md has the method."""
+"""What a node with VMs costs at rest, against the last release and Pacemaker. docs/reference/performance.md has the method.
+
+The period is two self-checks long. The processor time includes processes that have ended. The wake-ups are voluntary context
+switches, without threads that have ended. The memory is the median of ten looks. It is mostly imported code, in the daemon and
+its helpers. One node has ten VMs, and is neither master nor DC. Another has one VM, and may be Pacemaker's DC.
+"""
 
 import compileall
 import re

@@ -1,4 +1,8 @@
-"""Clusters with the default settings, and the failover of a VM in them. docs/reference/performance.md has the method."""
+"""Clusters with the default settings, and the failover of a VM in them. docs/reference/performance.md has the method.
+
+With a fence agent, the time goes to the detection, the silence on the lost node's links, and two writes of the ledger. libvirt
+9 then spends more than half of the start on asking QEMU for its CPU features.
+"""
 
 import re
 import sys

@@ -1,4 +1,12 @@
-"""Judges the record of a case by the four rules for commands, and by the rule that no VM runs twice."""
+"""Judges the record of a case by the four rules for commands, and by the rule that no VM runs twice.
+
+- A success is true: the machines agree with an answer when it is given, and the answer hides no power cut.
+- A refusal changes nothing: the machines end as in the same case without that command.
+- The last accepted command wins. sim/allowances has the doubts that allow two endings.
+- Nothing else is stopped: no guest ends unasked or loses its power needlessly, no other VM is paused, and no host is reset.
+
+Images have no locks here, so nothing hides a double run. A guest on a mirror must find every acknowledged write.
+"""
 
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,4 +1,8 @@
-"""A healthy day is quiet: a test with the mark `quiet` fails if a daemon logs a warning or an error that it does not expect."""
+"""A healthy day is quiet: a test with the mark `quiet` fails if a daemon logs a warning or an error that it does not expect.
+
+The mark names the expected codes, as in `@pytest.mark.quiet("vm-paused")`. Give such a test a token of at least 3 s, and with
+VMs `encrypted_conf`. Otherwise a slow run loses its lease, or lasts until the self-check reports the unencrypted ring.
+"""
 
 import contextlib
 import json

@@ -1,4 +1,17 @@
-"""Each sabotage of table.toml is applied to a copy of the checkout, where its test or story must fail."""
+"""Each sabotage of table.toml is applied to a copy of the checkout, where its test or story must fail.
+
+A `test` must pass without the sabotage, and fail an assertion with it. In a `story`, a checker must find a violation: the
+core's own invariants are off, and a changed output does not count. `old` must occur exactly once in `file`. `also` has further
+changes, if a second guard would prevent the harm.
+
+No simulated run is known to detect the following faults. The reasons come from reading the code.
+
+- A deadline is one token timeout too short: the detection and `margin_ms` leave more slack. A unit test compares the deadline
+  with its sum.
+- A late heartbeat, or one outside the primary view, renews the lease: the VMs also wait for the node's admission.
+- A row names a definition that the others have not received: only a crash between two consecutive messages would lose it.
+- An uncertain state of a VM counts as certain: the hypervisor's next report corrects it before the node acts.
+"""
 
 import contextlib
 import functools

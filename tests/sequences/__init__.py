@@ -1,1 +1,13 @@
-"""Plays every short sequence of ordinary events in the simulator, and judges by the machines alone (testing.md#sequences)."""
+"""Plays every short sequence of ordinary events in the simulator, and judges by the machines alone (testing.md#sequences).
+
+The clusters are a pair and three nodes: plain, with fence agents, and with isolation. Each host has one cable and one VM.
+`pair-mirrored` has mirrors and qnetd. `third-mirrored` is the README's mirrored cluster, and in `third-master` its third node
+begins as master. `events` and `daemons` have what can happen.
+
+An event waits until the cluster is quiet, or is *hasty* (`+`), and comes 3 s after the one before. Sequences of two events are
+played at both paces, and longer ones at a pace that their checksum chooses. Hosts may stay off.
+
+The soak plays all sequences of up to three events on the README's pair, but only one in eleven of those with three events and a
+failing daemon. Of the other clusters it plays a ninth, which the version number chooses. There, the long timeouts are a sixth
+of the README's. It also plays 200 drawn sequences of four to six events with the README's timers.
+"""

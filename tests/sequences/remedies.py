@@ -1,4 +1,13 @@
-"""An operator who types what `status` or a refusal advises, after doing what its condition demands (testing.md#remedies)."""
+"""An operator who types what `status` or a refusal advises, after doing what its condition demands (testing.md#remedies).
+
+The parser, the verbs and the daemon's handlers are the real ones.
+
+- If a VM waits at the end, the operator types the first command of `status` or `vm show`. It must succeed, and not be advised
+  again. In the end the VM runs, or the advice is to repair something that is broken.
+- After a refusal, the operator types each of its commands on a copy of the cluster, or waits if that is the advice.
+
+The operator brings no host and no daemon back, and types no command that sets a host up.
+"""
 
 import re
 from collections.abc import Callable

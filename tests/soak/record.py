@@ -1,4 +1,9 @@
-"""Reads and writes the record: a file for each part, with a line for each test."""
+"""Reads and writes the record: a file for each part, with a line for each test.
+
+A line has the outcome, the commit, the seconds with set-up, and the test's id. At idle priority, the seconds are processor
+time. A run of a whole part adds the new tests, and drops those that are gone. A failure stays even then: delete its line when
+the renamed test has passed.
+"""
 
 import fcntl
 import os

@@ -1,4 +1,9 @@
-"""Story commands for mirrored disks."""
+"""Story commands for mirrored disks.
+
+vms mirrors [mirror-link] [resync=3s] [verify-days=1] n1 and n2 have a volume group; a day has ten minutes mirror n1 create web
+a mirror vm create a on n1 mirrors=web a guest that writes to it fault mirror-cut n1 sim/faults/mirrors has the other faults
+mirrors shows what the copies really are
+"""
 
 from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import Disk

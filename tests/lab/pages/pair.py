@@ -1,4 +1,7 @@
-"""The README's two hosts as lab nodes: watchdogs, a heartbeat disk that decides between them, no service, and the VM web."""
+"""The README's two hosts as lab nodes: watchdogs, a heartbeat disk that decides between them, no service, and the VM web.
+
+It has no NFS, so it cannot isolate, and `init` has not written its settings.
+"""
 
 import contextlib
 import json

@@ -1,4 +1,7 @@
-"""Reads the views' text as a user would, and compares each claim with the machines, and with the other views."""
+"""Reads the views' text as a user would, and compares each claim with the machines, and with the other views.
+
+It knows claims by their words, so a reworded verdict may need a new pattern here. Mirrors are not covered.
+"""
 
 import re
 from collections.abc import Iterator

@@ -1,6 +1,10 @@
 """Live migrations without common locks break at each of libvirt's calls, and in the stream of memory (safety rule 54).
 
 MIGRATION_SEEDS="34 68" plays another range of seeds. With `-s`, the test prints how each migration has ended.
+
+The cluster's migrations, `virsh migrate` and `--p2p` are broken by a reset connection, a stall, or the cable of either node.
+The guest compares its disk with its memory before each write, and must write again after the repair. A boot is no failure. Each
+seed plays four of the 136 breaks, and seeds 0 to 33 play all. A seed does not fix how races end.
 """
 
 import os

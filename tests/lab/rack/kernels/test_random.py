@@ -1,6 +1,10 @@
 """Random faults on real DRBD, judged by what the guests have written and read.
 
 KERNEL_SEEDS="100 160" plays other seeds.
+
+From seed 1000 on, a run also has scrubs, offline copies, lost large frames, and programs that hold a mirror open. A seed fixes
+the faults and their times, but not how DRBD's races end. The judge excuses only the writes that an operator's `discard` or
+`repair` gives up.
 """
 
 import os

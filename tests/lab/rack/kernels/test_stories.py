@@ -1,4 +1,8 @@
-"""The simulator's stories about mirrors on real DRBD. A difference is a fault of sim/drbd or of the product."""
+"""The simulator's stories about mirrors on real DRBD. A difference is a fault of sim/drbd or of the product.
+
+States and data are compared at each `mirrors` and at the end, except the data of a resync's target. A state may come ten
+seconds late.
+"""
 
 import pytest
 from gate import TESTS
