@@ -1,4 +1,7 @@
-"""Decides which of two equal halves gets the quorum device's vote: Disk Paxos on the heartbeat disk (safety rule 29).
+"""Decides which of two equal halves gets the quorum device's vote: Disk Paxos on the heartbeat disk.
+
+Safety rule 29, the vote of the disk: The heartbeat disk's vote goes to one half, and stays there until the other half is in
+sync again. A majority of the nodes always gets the vote, without the disk.
 
 A node of a half writes a ballot that is higher than all it has read. If the next reading shows no higher ballot and no *mark*
 against its half, it writes its own mark: the nodes that it leaves out. If the reading after that shows the same, it has won.
@@ -6,6 +9,19 @@ against its half, it writes its own mark: the nodes that it leaves out. If the r
 The vote never expires, because the loser must not go on even after the winner's death. So no clock takes part in the decision,
 and the winner needs the disk no longer. The winner erases its mark when the nodes that it names are in sync again.
 tests/models/arbiter.pml is the model of this module.
+
+A plain flag per node would exclude a second winner too, but after a crash two flags cannot tell which one had won. A ballot
+that has ended still outbids lower ones, because a dead daemon's mark can land after its ballot was withdrawn. A new process
+continues ballot and mark, and must win again.
+
+Ballot and mark are a node's *claim*. A node has one only after it was in sync with a majority while its file had the arbiter.
+If any claim is missing, unreadable, or older than one that this process has read, no half wins. That covers a new format, a
+second disk, and a node with an older file. A node does not bid if it is leaving, or if its ledger is doubted or says that its
+half is out of sync.
+
+In corosync.conf, the arbiter replaces two_node by a `quorum.device` with `model: corolistener`, `votes: 1`, `timeout: 10000`
+and `sync_timeout: 2000`. The lease contains the latter, whose default is 30 s. The device votes for every majority, so the file
+stays correct for any number of nodes.
 """
 
 from collections.abc import Collection

@@ -1,4 +1,14 @@
-"""Writes this node's cell once a beat, and tracks whose cells move (safety rule 26). At most one beat is in flight."""
+"""Writes this node's cell once a beat, and tracks whose cells move. At most one beat is in flight.
+
+Safety rule 26, the disk only adds: The heartbeat disk adds a proof, and removes none. A cell that stands still, is torn or
+belongs to another cluster proves nothing. A majority keeps its lease without the disk.
+
+A node's *life* rises with each start of its daemon, and its *sequence* with each beat. A node *moves* if the reader has seen a
+higher (life, sequence) within `stale_ms`, by its own clock. A new process reads its slot before it writes, and takes a higher
+life. No member is fenced only because it has lost its path.
+
+Both sides beat faster after a loss, because request, promise, answer and second reading would otherwise take a beat each.
+"""
 
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import LeaseExpired

@@ -3,8 +3,10 @@
 A node that cannot read the disk does not see whether the other cells move. So each member reports its own path on the ring.
 
 A member has lost the disk alone only beside a path that works promptly. An overdue beat may be the same outage, noticed later.
-A file never counts: permissions or mount options can deny it to a node whose storage works, and the share
-has a test of its own.
+A file never counts: permissions or mount options can deny it to a node whose storage works, and the share has a test of its
+own.
+
+The path is a message of its own, because a field would lengthen the heartbeats of every cluster.
 """
 
 from typing import NamedTuple

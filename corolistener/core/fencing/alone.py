@@ -2,6 +2,14 @@
 
 The half has a quorum by two_node or a quorum device, but cannot commit. Its master collects the proofs about the missing
 nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
+
+It opens no other term, because a higher version without a commit could replace the other half's ledger later. A half that is
+not current takes nothing, not even the cloud IP.
+
+With corosync-qdevice, the half itself must have the vote in this ring, because the ring may owe its quorum to a node without a
+daemon. It waits for the proof although the device excludes the other half. That wait lets the loser know, by its own boot id
+and clock, whether the winner can have gone on. So no timeout counts before the watchdog's timeout and a margin after the
+lease's end, not even `suspend`.
 """
 
 from corolistener.core.fencing import holds, kinds, proofs, schedule, side, side_text, start_grace

@@ -1,7 +1,14 @@
-"""The master asks lost nodes through the heartbeat disk to give their VMs up. The answer is the proof `disk` (safety rule 27).
+"""The master asks lost nodes through the heartbeat disk to give their VMs up. The answer is the proof `disk`.
+
+Safety rule 27, poison requests: The proof `disk` is a lost node's answer to the one request of this absence. The node obeys
+only without a lease, and answers when its instances are gone and its service has stopped.
 
 A request has a token that no other absence has. So an answer that was written for an earlier absence proves nothing, however
 late it lands.
+
+The token names the master's process and the view. The master discards token and answer when the node returns, or when its own
+lease ends. It accepts an answer after two readings in a row, from the same process. A majority asks only after it has committed
+its term, because a member may hang. No request is sent in a panic.
 """
 
 from corolistener.core.disk import beats

@@ -1,4 +1,7 @@
-"""Takes a member that cannot store the ledger out of sync, if half of a cluster could not commit without it (safety rule 44).
+"""Takes a member that cannot store the ledger out of sync, if half of a cluster could not commit without it.
+
+Safety rule 44, abstention: A member that cannot store the ledger does not block a half. It gives up its right to go on alone,
+and a term takes it out of sync without a proof.
 
 The member *abstains*: it stays a member and keeps its VMs, but gives up its right to go on alone. Its disk cannot record that,
 and may say for ever that it is in sync. So it leaves a note for each later daemon that could believe the disk:
@@ -9,6 +12,10 @@ and may say for ever that it is in sync. So it leaves a note for each later daem
 | of a later boot | none, because its row names another boot; with the arbiter, a mark against itself (core/disk/arbiter) |
 
 Only then does its Hello say so, and the term of that view takes it out of sync. It returns like any other node.
+
+It abstains after three failed writes, and only if the other half is in sync and has stored what it could not. So no node gives
+up its rights if all disks fail. Fencing the member would let nothing more run. One of three nodes never abstains, because its
+old ledger would be a majority together with the third node.
 """
 
 from collections.abc import Collection

@@ -1,9 +1,25 @@
-"""Records an operator's word that nodes are off, so that the others go on without a majority (safety rule 30).
+"""Records an operator's word that nodes are off, so that the others go on without a majority.
+
+Safety rule 30, recovery by an operator: After `recover --without`, the survivors' history is the only one. Its version is
+higher than every earlier one, and a named node that has met it has no quorum until it has received it.
 
 The recovery is a term that takes the named nodes out of sync (core/ledger/sync). Two things set it apart:
 
 - Its version is higher than every version of the named nodes, whatever they have committed (`Version.recovery`).
 - Each named node has a row here. It returns only when it is readmitted and has the corosync.conf in force.
+
+The command is refused on any sign of life, and waits until the ring has lasted lease and grace (core/operators/lost_majority).
+The recovery's number also leads the term of every promotion of the database. The master raises config_version far above that of
+a named node, because corosync exits if it meets a higher version after its start.
+
+Any node that alone is in sync may have been named while it was off. So after a boot, members without a majority *listen*: they
+have no quorum until their ring has lasted `start_grace_s`, and at least lease and grace. That time does not run while the
+public link is dead. A higher mark on the heartbeat disk keeps them waiting for good, and so does a cell of the other half
+without a claim. No ring shows that the others have removed a node. So after a boot, less than half of the votes goes on alone
+only if an operator has recovered it.
+
+For corosync's other clients, the daemon lowers the expected votes. One node with a dead quorum device stays inquorate for them,
+because votequorum always expects the device's vote.
 """
 
 import json

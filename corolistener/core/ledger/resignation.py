@@ -1,9 +1,16 @@
-"""A leaving node hands its vote back while it can still commit, so that the rest goes on without it (safety rule 42).
+"""A leaving node hands its vote back while it can still commit, so that the rest goes on without it.
+
+Safety rule 42, handing a vote back: If the members that stay could not commit without a leaving node, the master takes that
+node out of sync while it can still commit. The farewell waits for that, at most for a lease.
 
 The node announces in a Hello that it is leaving. If the members that stay could not commit without it, the master takes all
 other nodes out of sync, in two changes. After the first, a commit needs a quorum both with and without these nodes, as while
 a node is returning (core/ledger/sync). Once that is committed, every quorum of the former kind has a node that knows it, and
 such a node confirms no lease without the members that stay. So the second change needs only those members, and no proof.
+
+A member that cannot store the ledger does not count as staying. votequorum is not told, because it would count the other nodes
+as quorate too. So corosync's other clients have no quorum. tests/models/leaving.pml checks both changes exhaustively for three
+nodes.
 """
 
 from corolistener.core.ledger import replication, state_disk, sync

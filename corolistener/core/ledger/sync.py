@@ -1,9 +1,12 @@
-"""Which nodes are in sync with the ledger, so that half of a cluster can go on alone (safety rule 25).
+"""Which nodes are in sync with the ledger, so that half of a cluster can go on alone.
+
+Safety rule 25, a half goes on alone: Half of the votes goes on alone only with a proof about each missing node, and only if it
+is *current*: it knows that the other half has not gone on without it.
 
 While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
 if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them
-(core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync.
-The same holds for a quorum (`refresh_out_of_sync_nodes`).
+(core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync. The same holds
+for a quorum (`refresh_out_of_sync_nodes`).
 
 A node that is back is first *returning*: a commit then needs a quorum both with and without it. After that commit, no disk
 says any more that the others are alone, and the master records the node as in sync.
@@ -19,6 +22,11 @@ no proof can have existed (`is_ledger_current`):
 | disk | it has given the promise itself, and its cell keeps that (`beats.may_have_promised`) |
 
 With the arbiter on the heartbeat disk, a node also knows it while it has the vote (core/disk/arbiter).
+
+The last step of a return needs the joint commit before it. Otherwise the node could go on alone while the survivor's disk still
+says that the survivor is alone. A second machine with only a vote cannot replace the set of nodes in sync, because it stores
+nothing. A node that is not current does not open the ledger for a node that has lost its disk, which may have had newer
+changes.
 """
 
 import json

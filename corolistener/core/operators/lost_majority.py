@@ -1,4 +1,8 @@
-"""Judges `recover --without`: whether the members may go on without the named nodes, and what follows (safety rule 30)."""
+"""Judges `recover --without`: whether the members may go on without the named nodes, and what follows (safety rule 30).
+
+After a recovery, a suspended instance may be older than its disk, so its node destroys it (safety rule 28). The node forgets
+that if its daemon ends between the recovery and the destruction.
+"""
 
 from collections.abc import Collection
 from dataclasses import dataclass

@@ -1,7 +1,26 @@
-"""When a node without a lease gives up its suspended instances (heartbeat-disk.md#image-locks; safety rule 28).
+"""When a node without a lease gives up its suspended instances.
 
-Safety never needs this, because a node that returns compares with the ledger before it resumes. So the node waits for evidence
-that other nodes run its VMs. A timer replaces the evidence only to free an image lock that they may be waiting for.
+Safety rule 28, giving up a suspended VM: A node destroys a suspended instance on evidence: a poison request, or a ledger that
+places the VM elsewhere. A timer replaces the evidence only to free an image lock.
+
+Safety never needs this, because a node that returns compares with the ledger before it resumes.
+
+The node cannot know whether the others were cut off too, and the timer then costs all VMs their memory for nothing. So it runs
+only if nothing else can free the lock:
+
+| condition | the timer |
+|---|---|
+| no timeout is a proof about the node, or the storages have no locks between nodes | does not exist |
+| the VM's storage has failed, and no other member was known to reach it | begins when the storage is back |
+| the disk shows no living quorum with a lease, or a node with a lease and no proof about this one | begins anew |
+| the disk shows a node with a lease and with such a proof | counts from the end of the lease, even with a fence agent |
+| every other node has a fence agent for this node | is ten minutes |
+
+Block devices without lvmlockd, mirrors, NFS with local locks, rbd, iscsi and Xen's image files have no locks between nodes,
+unless libvirt has a `lock_manager` (effects/vm/storages).
+
+A node ignores a request if its own ledger has a later term, or if the sender's cell stands still, or shows another process or
+no lease.
 """
 
 from dataclasses import replace

@@ -2,6 +2,14 @@
 
 The promise needs no state that blocks a start. A node runs nothing without a lease, and only a heartbeat that is sent after the
 promise can give it one. Such a heartbeat is confirmed in a later view than the request's (safety rule 27).
+
+1. The node writes the token as its *promise*, and destroys its instances.
+2. It writes the token as its *answer* when it has read the promise back, no managed instance is left, and service and database
+   are confirmed stopped. If the instances are not gone after `grace_ms`, it starves its watchdog.
+
+The promise holds for every later process and boot, because they send their heartbeats later still. A migration or a former
+daemon's start that arrives late makes a suspended instance, which only a lease resumes. The proof uses no timeout, so it also
+holds if the node's clock stands still.
 """
 
 from corolistener.core.disk import beats

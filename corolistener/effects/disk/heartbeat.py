@@ -1,4 +1,11 @@
-"""Carries out the beats of the daemon on the heartbeat disk. The master also keeps the slots in line with the nodelist."""
+"""Carries out the beats of the daemon on the heartbeat disk. The master also keeps the slots in line with the nodelist.
+
+A daemon reads the disk's owner before every write, because the path may lead to another disk at any time. A new node writes
+only after it has received the ledger.
+
+On a share, the daemons take no lock, and open the file only with O_DIRECT, for which Linux declines a delegation. So a dead
+node stalls no other.
+"""
 
 import time
 from collections.abc import Callable

@@ -1,8 +1,24 @@
-"""The position and the content of each cell of the heartbeat disk (heartbeat-disk.md#cells).
+"""The position and the content of each cell of the heartbeat disk.
 
 A write that has failed can land at any later time, and a write can be torn. So a node's record, and the table of slots, have
 COPIES cells. The writer updates them one after the other and stops at the first failure. Readers take the newest intact copy.
 So one failure endangers one cell, and a late or torn write there hides nothing that was written completely.
+
+Cells have 4096 bytes, and are padded with NUL. With N slots:
+
+| cell | content |
+|---|---|
+| 0 | the text "corolistener heartbeat disk, format 1, 64 slots" |
+| 1 | the number of nodes, decimal |
+| 2 + 2i | slot i: the node's name, or its address; empty if the slot is free |
+| 3 + 2i | slot i: the node's record |
+| 2 + 2N + i | slot i: mail, in which the master asks a lost node to give up its VMs |
+| 2 + 3N to 4 + 3N | three copies of the table: the owner, the node id of each slot, and a file's inode number |
+| 5 + 3N + 2i and the next | slot i: two more copies of the record |
+
+A record, a mail and the table each consist of the time in seconds since 1970, a JSON object and a CRC-32, separated by NUL.
+Times, names and the number of nodes are only for people. Readers ignore keys that they do not know. Only three late writes, one
+to each copy and between two beats, could hide a record.
 """
 
 import re
