@@ -127,7 +127,7 @@ class Verdict(TypedDict):
     """Whether this node's side of the cluster may run its VMs, and take over those of lost nodes."""
 
     state: Annotated[str, "acts, waits or needs-operator. A wait ends by itself."]
-    why: Annotated[str | None, "The reason, as a key of the table in lease.md. Null if the side acts."]
+    why: Annotated[str | None, "The reason, as a key of the table in core/membership/verdict.py. Null if the side acts."]
     text: Annotated[str, "The reason as text, with the remedy if the side needs an operator."]
     nodes: Annotated[list[int], "The absent nodes that the reason is about."]
     wait_ms: NotRequired[Annotated[int, "For waits: the time that is left, in milliseconds. See `limited`."]]

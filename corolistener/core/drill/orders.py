@@ -1,4 +1,13 @@
-"""Follows the orders of a drill. Each lapses unless the command repeats it, so a command that dies leaves nothing behind."""
+"""Follows the orders of a drill. Each lapses unless the command repeats it, so a command that dies leaves nothing behind.
+
+The command runs the agents and judges. A drill adds no proof. The node starves its watchdog only while it is in maintenance,
+has no instance and no service, and the others could bear its loss. The cluster seeks a proof about the empty node as if it had
+VMs, so the measured time is that of the real path.
+
+A watchdog passes if the node is silent within its timeout and `margin_ms`, and then boots. A lock must be free within 10 s of
+the proof. If nothing ends the lock early, it gets twice the NFS server's lock timeout. If the command's node is lost while its
+agent runs, and the drilled node lives, the master stores that as a failure.
+"""
 
 from corolistener.core.drill import prospect
 from corolistener.core.fencing import drill_results

@@ -1,4 +1,11 @@
-"""Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
+"""Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off.
+
+An agent is cancelled when its node returns or gives a proof itself, in a panic, and when the master loses its quorum. Only the
+node's return cancels the agent of `corolistener fence` or of a drill.
+
+QEMU is not started while the proof is awaited, because it opens and locks the disks first of all. libvirt's definition could be
+written earlier, but takes less than a twentieth of the failover.
+"""
 
 from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt

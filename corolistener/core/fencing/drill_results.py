@@ -1,4 +1,8 @@
-"""The ledger's rows with the results of drills. A means that has failed is no proof (safety rule 48)."""
+"""The ledger's rows with the results of drills.
+
+Safety rule 48, a failed drill: A watchdog or a fence agent that has failed its drill is no proof. A row of the ledger says so,
+and no member accepts that kind of proof about the node.
+"""
 
 import json
 from collections.abc import Iterable

@@ -1,6 +1,9 @@
 """Stores observations about lost nodes, and decides when they prove that a node runs nothing.
 
 Rules: safety.md, "The argument", 5.
+
+When a node rejoins the view, all evidence about it is discarded. Each kind is kept separately, so a confirmation cannot replace
+an earlier proof and delay a relocation.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,8 +1,11 @@
 """The kinds of proof that a lost node runs nothing. Each kind is a class in KINDS. Rules: safety.md, "The argument", 5.
 
+Safety rule 19, weak watchdogs: A timeout proves nothing about a node whose time can stop, unless `weak_watchdogs` accepts it.
+An operator's confirmation counts only when lease and grace have passed since the loss.
+
 A new kind needs a value in `ProofKind` and a class here. If the kind depends on an observation, the core must also pass the
 observation to `Fencing.record_evidence`. A member with an older version stores and accepts proofs of unknown kinds
-(ledger.md#rows).
+(core/model/later).
 """
 
 from corolistener.core.model import overlap

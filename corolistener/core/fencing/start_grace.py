@@ -1,4 +1,7 @@
-"""Gives absent nodes time to appear before they are fenced, poisoned or lose their VMs (safety rules 16 and 41).
+"""Gives absent nodes time to appear before they are fenced, poisoned or lose their VMs (see also safety rule 41).
+
+Safety rule 16, a start is no failure: Fence agents, poison requests and proofs by a timeout wait `start_grace_s` for a node
+that no member has met since the cluster started.
 
 A slow boot is no failure, and neither is a switch port that forwards later than the others. `Fencing.met` contains the nodes
 that some member has seen since the cluster started. Every Hello contains the sender's `met`, so a single restarted daemon gets
@@ -9,6 +12,11 @@ in the ring, or a knet link to it is connected) restart the wait. The wait lasts
 node whose daemon never starts is eventually fenced. A half also waits while it doubts its own network.
 
 An operator's `fence` and `fence --confirm` do not wait.
+
+Waiting only delays a proof. A ring change may pass through a ring without quorum, so a short loss of the quorum is no outage.
+
+At a start, the state exchange also waits `hello_ms` for the daemons of all nodes in the ring. The first master has replaced no
+other, so it swaps no priorities while it stays master.
 """
 
 from collections.abc import Iterable

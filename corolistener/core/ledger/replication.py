@@ -5,6 +5,13 @@
 - A change is committed when members with a majority of all votes (core/model/quorum) have it on disk, as reported by their
   heartbeats in this ring. A committed change cannot be lost: every later majority includes one of these members, and the newest
   version wins. If nodes are out of sync, the others are enough (core/ledger/sync).
+
+If versions differ, the member that opens a term sends the whole ledger. So an uncommitted change is afterwards on all members
+or on none. The master waits until a majority has stored the start of the term. Otherwise two terms could have the same number,
+and a later majority could mistake older content for the newest.
+
+The ledger has one version, so equal versions mean equal content. With a version per row, heartbeats would carry sets, deletions
+would need tombstones, and a failure could separate a placement from its proof.
 """
 
 from collections.abc import Collection

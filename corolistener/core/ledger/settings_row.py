@@ -1,4 +1,12 @@
-"""The ledger's row that names the version of the shared settings. It has a salted checksum, and none of their content."""
+"""The ledger's row that names the version of the shared settings. It has a salted checksum, and none of their content.
+
+Safety rule 36, no early proof by a setting: A deadline uses the values that the lost node has announced in the committed
+ledger. A node with outdated shared settings runs no fence agent, and accepts only the proofs `farewell` and `operator`.
+
+Nodes may get the settings days apart. An outdated node may have an agent that an operator has corrected, or accept a proof that
+the operator has forbidden. No node uses a version before the ledger has committed it. A longer stop time applies only after its
+commit, and a shorter one at once. An armed watchdog keeps its timeout through a reload and a restart.
+"""
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.scope import LedgerScope

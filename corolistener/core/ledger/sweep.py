@@ -1,7 +1,11 @@
-"""Compares the definitions on this node's disk with the ledger, again and again (ledger.md, "Definitions").
+"""Compares the definitions on this node's disk with the ledger, again and again.
 
 Only a sweep deletes definitions. The core first forgets all that the sweep may delete, so it never counts on a deleted file. A
 forgotten definition that is needed again is stored and sent like a new one.
+
+A missing or damaged file is fetched again, from this node's libvirt or from a member. The definitions that a row names or may
+soon name stay, and so do the ten newest others of each VM. The rest goes a week after the VM has left the ledger and this
+node's libvirt.
 """
 
 from corolistener.core.ledger.scope import LedgerScope

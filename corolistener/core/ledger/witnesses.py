@@ -1,5 +1,8 @@
 """Decides which members count as witnesses when a term is opened. A witness is a member whose stored ledger can be trusted.
 
+Safety rule 7, witnesses: A ledger that has returned to an older state, or is missing, is no witness. A new term needs witnesses
+that share a node with every majority.
+
 A committed change is on the disks of a majority. So every majority includes a disk with that change, unless a disk loses data
 or is rolled back to an older state. A node with such a disk is *doubted*. There are two ways to detect this:
 

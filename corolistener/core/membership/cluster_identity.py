@@ -1,7 +1,15 @@
 """The daemon acts only if the running corosync belongs to the cluster in corosync.conf. This module checks that.
 
-See safety rule 21. corosync may have been started with another file, such as
-a sample. The files on disk (corosync.conf, settings, ledger) then belong to the real cluster, but the ring does not."""
+Safety rule 21, the right cluster: The daemon acts only while corosync's cluster name, node id and addresses are those of
+corosync.conf. It trusts no ledger of another cluster (core/ledger/witnesses).
+
+corosync may have been started with another file, such as
+a sample. The files on disk (corosync.conf, settings, ledger) then belong to the real cluster, but the ring does not.
+
+Distributions start corosync with such a sample, and it is then quorate by itself. The comparison runs before the first ring and
+after every reload. Another address is accepted only if corosync has loaded the previous or the next version of the file,
+because the address may be changing.
+"""
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.protocol.events import CorosyncConfigVersion

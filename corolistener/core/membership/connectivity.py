@@ -4,7 +4,12 @@ Suppose that two nodes reach a third node, but not each other. Each of the two n
 node and without the other node. In a test with corosync 3.1.7, the third node was in a ring for only 2 of 45 seconds. So no
 node keeps a lease, and all VMs are suspended. A node without a lease therefore learns which links work (`LinksSurveyed`). All
 nodes compute the same stable ring from the links. A node outside this ring stops its own corosync. The node starts corosync
-again when its links allow it to join the ring, or when the other nodes need its votes for quorum (lease.md#links).
+again when its links allow it to join the ring, or when the other nodes need its votes for quorum.
+
+The ring delivers nothing meanwhile, so the nodes exchange their knet links over the port of `config pull`. Without the shared
+key or without knet, the links are unknown, and no node leaves. A corosync that is busy is represented by its recent links,
+because a stopped node would otherwise take the silence for a lost quorum. corosync is stopped by systemctl, because SIGSTOP or
+a firewall rule could outlive the daemon. Safety depends on none of this.
 """
 
 from corolistener.core.membership.links import Connectivity, Links, find_broken_pairs, find_stable_ring, reach_each_other

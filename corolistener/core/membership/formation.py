@@ -1,8 +1,25 @@
 """View formation decides which daemons share one view, and how that view changes.
 
+Safety rule 22, a restart changes nothing: A daemon that restarts in time changes nothing for the other nodes. Its node is not
+quarantined for the restart, and does not escape a quarantine by it.
+
 CPG does not report node priorities. So every daemon sends a Hello whenever a daemon may have joined, and the view is computed
 from these Hellos alone. All members receive the same Hellos in the same order and compute the same view. If a view only loses
 members, no new exchange of Hellos (a round) is needed. During a round, the previous view stays in force without its lost nodes.
+
+A node that was really lost is not listed in the others' Hellos, because all members learn of a loss at the same point in the
+message order. A new process compares its instances with the committed ledger before it resumes any. If one is outdated and no
+managed VM runs there, its next Hello asks for the quarantine, unless the node is master by then. The time until an eviction
+runs on through that restart.
+
+A daemon that ends for a restart leaves the CPG group explicitly, and corosync reports any other end as a dead process. So the
+announcement needs no message. It only delays fence agents and poison requests, so no proof depends on it.
+
+A *primary view* is one that may decide for the cluster. A node's *epoch* is the last primary view that it was part of. A
+replicated counter would need a round of messages before every takeover, and could die with the only node that knows it. With
+two_node, a view is primary only if no unreachable node might run the service, or if it has committed a term. So the waiting
+side does not count as newer after a split. If /var/lib/corosync is deleted while all other nodes are down, a ring sequence may
+be used again. That only changes the master, because the possible holders of the service do not depend on epochs.
 """
 
 from dataclasses import dataclass

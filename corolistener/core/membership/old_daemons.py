@@ -1,7 +1,23 @@
-"""Keeps daemons that are too old to be members apart from the members (safety rule 57).
+"""Keeps daemons that are too old to be members apart from the members.
+
+Safety rule 57, a daemon that is too old: A daemon from before the previous release is no member, and gets no lease and no
+ledger from the members. Its node counts as one without a daemon.
 
 Such a daemon has no rule against newer ones. It takes part in each round of Hellos, and takes the members for its own view.
 That is useful, because it does not fence a member of its view. But it must get no lease and no ledger from them.
+
+So the members *hide* their messages (wire/ring). Only Hellos and `Absent` stay readable, because they form and end a round. The
+old daemon's node may be held, and its VMs move only after a proof. The proof stays in the ledger, so the node is fenced at most
+once.
+
+An old daemon can end a round before the members. Each side's Hello then begins a round on the other side. After ten such
+rounds, the members count the last Hello of a round for the next one, as the old daemon does, until both sides are in step.
+
+The rule has two gaps, each only while an old daemon stalls:
+
+- A daemon of 0.7.0 is a member, or a restarted member has heard it first. The old daemon then gets readable heartbeats, and so
+  one lease. If it is elected in its own view, it may take the address and fence a lost node.
+- A member has restarted during the stall. The old daemon gets that member's other messages, but no lease.
 """
 
 from corolistener.core.membership.scope import MembershipScope

@@ -1,5 +1,8 @@
 """This module finds the daemon process of each node. Any process with access to corosync may join the daemons' group.
 
+Safety rule 23, one daemon for a node: Only the process that sent a node's last Hello is its daemon. The exit of another process
+does not remove the node, and a farewell that it replays is no proof.
+
 CPG reports processes, but the rest of the core deals with nodes. The daemon of a node is the process that sent the node's last
 Hello. A Hello contains the daemon's process id, so a Hello that another process replays is ignored. On this node, the daemon is
 this process.

@@ -3,11 +3,14 @@
 At a reload, every node reads its own file and announces its expected votes, but only if the number has changed on that node.
 Only such an announcement can lower the quorum threshold. While the nodes have different files, their announcements can race.
 For example, all nodes can end up expecting 3 votes while quorum still needs 4. Later reloads do not correct this, because no
-number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
-(lease.md#recount). core/model/quorum checks for a majority of all votes.
+number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects.
+core/model/quorum checks for a majority of all votes.
 
 While nodes are out of sync, the ledger decides (core/membership/votes). votequorum forgets a lowered number at every reload and
 restart, so the daemon does not depend on it. It lowers the number only for corosync's other clients (safety rule 30).
+
+The correction is not part of the reload, because the threshold may be wrong only on another node, and administrators reload by
+hand. Repeating it does no harm.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,13 @@
 """Tracks whether this node's public link works. A node without a network must not conclude that the others are lost.
 
+Safety rule 41, an outage is no failure: A quorum that returns counts as a start of the cluster. A half whose public link is
+dead, or has just returned, delays its proofs and its ballots.
+
 A switch port that has its carrier again may not forward for half a minute, and the other ports may return later still. So the
-doubt lasts for `Timing.doubt_ms` after the link is back, unless all nodes are heard before that (safety rule 41).
+doubt lasts for `Timing.doubt_ms` after the link is back, unless all nodes are heard before that.
+
+The doubt goes before `prefer` and `slave_delay_s`. It also ends when the half has won the disk's vote, because the link may
+never return. The ring's own link is no public link: on a direct cable, it loses its carrier when the other node dies.
 """
 
 from corolistener.core.membership.scope import MembershipScope

@@ -1,6 +1,31 @@
-"""May this side of the cluster act? The decision, `plan` and every view ask these functions (lease.md#the-verdict).
+"""May this side of the cluster act? The decision, `plan` and every view ask these functions.
 
 The rooms keep the facts. `plan` passes the same facts, less the lost nodes. Each function is a table: its first match decides.
+
+The side acts if no row matches. It waits for the reasons of `Wait`, and needs an operator for those of `Need`.
+
+| reason | the side |
+|---|---|
+| `corosync` | has no corosync, or one with another file |
+| `removed` | has this node, which the others have removed |
+| `outdated` | has missed a recovery by an operator (safety rule 30) |
+| `ring` | is forming a ring or a view |
+| `outdated` | has too few votes, and knows that absent nodes have gone on without it |
+| `ballot` | is a half that bids on the heartbeat disk |
+| `no-vote` | is a half without the vote of the disk or the device |
+| `too-few` | has less than half of the votes |
+| `outdated` | has booted alone, and is a minority, or sees on the heartbeat disk that the others have gone on |
+| `no-network` | has booted alone, and its public link is dead |
+| `listening` | has booted alone |
+| `not-joined` | is a half whose other nodes are listed, but have never joined |
+| `state-disk` | cannot store the ledger |
+| `incomplete` | is a half that may lack committed changes, or has too old a release |
+| `outdated` | is a half whose other nodes may have gone on alone (safety rule 25) |
+| `no-daemon` | owes its quorum to nodes on which only corosync runs |
+| `link-dead` | is a half that spares the other, because its own public link is dead |
+| `no-proof` | lacks a proof that neither a timeout nor a working agent will give |
+| `proof` | lacks a proof that will come |
+| `held` | must leave the VMs of a node without a daemon alone, because they run on |
 """
 
 from collections.abc import Sequence

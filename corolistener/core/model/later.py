@@ -2,7 +2,11 @@
 
 The fields of a ledger row never change. An older daemon would drop a new field. Two ledgers with the same version could then
 have different content. New data goes into `later`, by name, or into a row of another kind (`Extra`). An older daemon stores and
-forwards such data without interpreting it (ledger.md#rows).
+forwards such data without interpreting it.
+
+A codec that keeps unknown fields would read each row twice, while `later` costs seven bytes. Unknown enum values are preserved
+too (`OpenEnum`): a proof of an unknown kind is accepted, and a VM in an unknown state counts as neither running nor suspended.
+wire/later converts the typed fields, and tests/released/test_later.py has the exact bytes.
 """
 
 from collections.abc import Collection

@@ -1,8 +1,15 @@
-"""Protocol levels: numbers that show which data the daemons of different versions understand (ledger.md#levels).
+"""Protocol levels: numbers that show which data the daemons of different versions understand.
+
+Safety rule 18, versions decide alike: Older members keep the data that they do not understand (core/model/later). The master
+writes only what the lowest protocol level of the members supports.
 
 A new version needs the next level if it writes data that the previous release cannot use. That version raises `PROTOCOL`, adds
 a constant `..._SINCE` here, and writes the new data only if no member is older (`Group.has_member_below_level`), and there is a
 view. A constant and its tests are deleted when `OLDEST_MEMBER` reaches it.
+
+Every request states the level that it needs, and is refused beside a member with a lower one. The ledger has no level that
+never falls, because that would prevent a downgrade, and the return of an older node. So newer data must still use `later`.
+Program versions are not compared, because most versions add nothing to the protocol.
 """
 
 FIRST = 1

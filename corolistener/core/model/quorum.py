@@ -1,8 +1,19 @@
 """Checks that a quorum is a majority of all existing votes, regardless of the votes that votequorum currently expects.
 
+Safety rule 3, a majority of all votes: A set of nodes decides nothing unless it has votequorum's quorum, and also more than
+half of all votes that exist, including those of a quorum device.
+
 votequorum alone does not prevent two quorate parts of a cluster. Two such parts can exist if expected_votes is lower than the
 sum of all votes, if last_man_standing or `corosync-quorumtool -e` has lowered expected_votes, or if one part has loaded a
-shorter nodelist. See safety rule 3.
+shorter nodelist.
+
+The same is true with allow_downscale, and for exactly half of the votes with auto_tie_breaker. The only exceptions are two_node
+while neither nodelist nor ledger has a third node, and nodes that alone are in sync (safety rule 25).
+
+Changes keep old and new majorities overlapping, so a file or a rollback is refused if the present members would have no
+majority in it. A removal has no probation: a rollback would add the vote of an absent node, and could prevent a failover. A
+removed node keeps its votes until the master drops it from the ledger, one node at a time. The majorities overlap only if that
+node has one vote.
 """
 
 from collections.abc import Collection, Iterable, Mapping

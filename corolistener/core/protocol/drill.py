@@ -1,4 +1,4 @@
-"""The messages and the state of `corolistener drill` (proofs.md#drill)."""
+"""The messages and the state of `corolistener drill` (core/drill/orders)."""
 
 from dataclasses import dataclass
 

@@ -1,7 +1,27 @@
-"""This node stands down after `disarm`, and protects its VMs again after `arm` (safety rule 38).
+"""This node stands down after `disarm`, and protects its VMs again after `arm`.
+
+Safety rule 38, disarming: A node stands down only while the committed ledger says that no timeout is a proof about it. It then
+suspends no VM without a lease, and has no watchdog.
 
 The node's promises end only after the ledger has committed that no node may rely on them. They hold again before the node
 announces them.
+
+1. `disarm` is a panic whose row names the operator and a token. So a master of any release fences, starts and moves nothing.
+2. A member announces a *notice* in its row: no watchdog, and no proof by a timeout. It behaves as before.
+3. When that row is committed, the node stands down. Every later ledger that can commit has the notice.
+4. The node stops its watchdog, and announces that it is down. `disarm` succeeds when each member has stored that row, and no
+   node that may hold still has a watchdog.
+5. `arm` ends the panic. The same change writes a notice for each absent node that has no proof and is not held.
+6. A node stands up when the end of the order is committed and on its disk, and it is admitted. It first obeys its lease again,
+   then arms its watchdog, and only then announces its timeouts.
+7. That announcement needs the node in the view. So every deadline about the node counts from a later loss.
+
+A node that is away at `disarm` does not stand down. A restarted daemon stays down only if its disk has the order and its row
+"down" with the same token, and is not doubted. After a boot, an instance needs a lease until step 3 is repeated, because the
+VMs may have moved after a fence. A stopped daemon leaves its VMs running, so its farewell is no proof. A node that is down
+ignores poison requests, but still suspends an instance that the ledger places elsewhere. xapi mode refuses `disarm`.
+
+tests/models/disarm.pml checks these steps exhaustively.
 """
 
 from typing import assert_never

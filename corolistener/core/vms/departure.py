@@ -1,4 +1,23 @@
-"""Graceful leave of a node: its VMs are moved off or shut down first, if the node has a lease and enough time."""
+"""Graceful leave of a node: its VMs are moved off or shut down first, if the node has a lease and enough time.
+
+Safety rule 20, shutting down together: All nodes may shut down at once. A node stays while others need its vote to shut their
+guests down, and the source of a migration stays until the ledger records its end.
+
+SIGTERM makes a node leave, unless its daemon is only being restarted:
+
+1. It requests maintenance for itself, which ends with its next daemon.
+2. It migrates its VMs, or shuts them down, as `on_shutdown` says.
+3. After `shutdown_timeout_s`, it suspends the VMs that still run, and frees their image locks (safety rule 8).
+4. It announces that it leaves, and that its watchdog is off. If the others need its vote, it hands that back (safety rule 42).
+5. When the announcement is committed, it disarms the watchdog, and sends its farewell.
+
+It skips steps 1 and 2 without VMs, without a lease, in a panic, or if it is asked a second time. A host that stops with VMs
+that no node has taken does not announce the disarming. So its timeout remains a proof, even if the others stop before they have
+stored the farewell.
+
+Without a quorum, a node cannot commit step 4, and its watchdog resets it. That does no harm to a machine that is being switched
+off. The last node of a cluster that shuts down has no instance, and stops its watchdog without a commit.
+"""
 
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports

@@ -1,7 +1,13 @@
 """Locks on the disks of VMs.
 
-A leaving node destroys its suspended instances if other nodes need their locks (safety rule 8). The locks of a dead node stay
-with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks (heartbeat-disk.md#image-locks).
+Safety rule 8, leave no image locks: Before its farewell, a leaving node destroys the suspended instances of VMs that other
+nodes will start, because these instances lock their images.
+
+The locks of a dead node stay with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks.
+
+The storage hook runs on the VM's new node, which has the definition and the mount. It is asked about disks, not about the whole
+node: after a proof by timeout, the node may be alive and run unmanaged VMs. No start waits for the hook, and it is not called
+after a farewell. It is no proof, because a living client's queued write can still land.
 """
 
 from corolistener.core.fencing import schedule

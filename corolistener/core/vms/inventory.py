@@ -1,7 +1,13 @@
 """The inventory: this node's report to the other members about the VM instances here.
 
+Safety rule 40, whole inventories: A member has an inventory exactly as its node built it, or knows that it has not. An
+incomplete inventory shows no release of a VM, and makes no farewell a proof.
+
 A long inventory is sent whole after each Hello, and then as changes. A member that misses one starts a state exchange, because
-every Hello has a whole inventory (safety rule 40).
+every Hello has a whole inventory.
+
+A process never uses a number for two inventories, and a change names the number of its base. A burst delays a pass only under a
+lease in a stable view. It delays no deadline, and no report about an instance that the ledger places elsewhere.
 """
 
 from collections.abc import Callable, Iterator, Mapping

@@ -1,6 +1,14 @@
 """The staged shutdown of this node: local programs vote, the node leaves gracefully, and corosync stops.
 
-A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: cman.md and leaving.md#shutdown.
+A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: cman.md.
+
+corosync's own vote counts a repeated yes twice, takes a no from any connection, and does not announce a cancellation. So the
+daemon registers as one voter, and holds its own vote among its clients. No safety rule depends on it, so it is outside the
+core.
+
+Before the farewell, the daemon registers a new tracker to learn whether corosync still waits. The other trackers cannot be
+asked first, because corosync would exit within 5 s, and moving VMs takes minutes. A farewell cannot be withdrawn: if another
+tracker refuses, systemd restarts the daemon, but VMs and master have moved.
 """
 
 import asyncio

@@ -1,4 +1,17 @@
-"""Holds back this process's requests while corosync synchronises a new ring (lease.md#synchronisation)."""
+"""Holds back this process's requests while corosync synchronises a new ring.
+
+That takes milliseconds, or up to `sync_timeout` while corosync waits for a quorum device. Meanwhile corosync reads no request
+from the connections that were open before, except those of votequorum. An unread request keeps its socket readable, so
+corosync's loop never sleeps, at real-time priority 99. corosync 3.1.7 then takes a whole core, and can starve the device for
+which it waits.
+
+New connections are still answered. So each query of knet's links opens its own, and a fence does not wait. corosync announces a
+ring only a few token rotations after the synchronisation has begun, and a request in that gap stays unread. So the count of the
+votes, which runs after every ring, asks only votequorum.
+
+No message is delivered meanwhile, so a node waits for the other Hellos a little longer after its own has arrived. A second full
+`hello_ms` could outlast the lease, because a half bids for the disk's vote only in a view.
+"""
 
 import threading
 from collections.abc import Callable

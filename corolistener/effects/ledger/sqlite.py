@@ -3,11 +3,15 @@
 One table contains rows by kind and key, each with a checksum. The ledger version is also a row, and is updated in the same
 transaction as the data. Each `write_ledger` is atomic, even if the power fails.
 
-We use journal_mode WAL with synchronous FULL, so a durable commit needs only one append and one fsync. In SQLite's
-default mode, DELETE, a transaction commits by removing the journal, and FULL does not sync that removal. A power loss soon
-afterwards can bring the journal back and undo an acknowledged commit. In that mode, only synchronous EXTRA prevents this, and
-it needs four times as many syncs. We use locking_mode EXCLUSIVE, so SQLite needs no shared memory, and other readers of the
-file cannot block our writes.
+We use journal_mode WAL with synchronous FULL, so a durable commit needs only one append and one fsync. In SQLite's default
+mode, DELETE, a transaction commits by removing the journal, and FULL does not sync that removal. A power loss soon afterwards
+can bring the journal back and undo an acknowledged commit. In that mode, only synchronous EXTRA prevents this, and it needs
+four times as many syncs. We use locking_mode EXCLUSIVE, so SQLite needs no shared memory, and other readers of the file cannot
+block our writes.
+
+A plain file would be rewritten for each change, and a log format of our own would need a recovery that only we have tested.
+Rows have checksums, because SQLite does not notice a changed digit. A damaged file counts as the loss of a disk. A newer schema
+or an unreadable file stops the start, because all nodes could otherwise lose their ledgers at once.
 """
 
 import contextlib

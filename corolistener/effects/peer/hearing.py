@@ -1,4 +1,9 @@
-"""Tells whether a node is still heard on its links, to check a fence agent (proofs.md#hearing-a-fenced-node)."""
+"""Tells whether a node is still heard on its links, to check a fence agent.
+
+An agent with a wrong plug reports success too. knet gives a link up only after `knet_ping_timeout`, and up to ten times later
+in a link's first 10 s. So it is enough that no packet has arrived on any link during a whole ping interval, in which this node
+has pinged. A quicker probe would take a congested link for a dead one.
+"""
 
 import math
 import time

@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -63,10 +62,8 @@ def test_the_first_proof_about_each_node_counts():
     assert verdict.judge_proofs([replace(by_agent, spared=True)]) == NeedsOperator(Need.LINK_DEAD, (2,))
 
 
-def test_the_manual_has_every_reason():
-    table = (
-        (Path(__file__).parents[3] / "docs/internals/lease.md").read_text().partition("## The verdict")[2].partition("\n## ")[0]
-    )
+def test_the_table_has_every_reason():
+    table = verdict.__doc__
     assert set(re.findall(r"^\| `([a-z-]+)` \|", table, re.MULTILINE)) == {each.value for each in (*Wait, *Need)}
 
 

@@ -1,4 +1,8 @@
-"""What may still run on this node, and whether other nodes rely on its watchdog to end that."""
+"""What may still run on this node, and whether other nodes rely on its watchdog to end that.
+
+Safety rule 2, a blind node is not empty: A node that cannot see its VMs never assumes that they are suspended. It does not feed
+the watchdog without a lease, and sends a farewell only after a complete inventory.
+"""
 
 from corolistener.core.membership.waiver import Waiver
 from corolistener.core.vms import outages, unlisted
