@@ -1,4 +1,7 @@
-"""After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety rule 10).
+"""After an invariant violation, a node is "broken": it only keeps its VMs suspended.
+
+Safety rule 10, a broken core: A broken core is no reason for a reset. After a violated invariant, a daemon with a hold saves
+its journal and exits. Without a hold, it keeps its VMs suspended, and feeds the watchdog.
 
 A node with a hold never gets here: its daemon exits instead (engine/pump).
 

@@ -2,6 +2,8 @@
 
 A fence agent switches the node off. Without a working agent, the master evicts the node's corosync. The keeper then ends the
 hold, and the watchdog resets the node.
+
+The keeper could not enforce the limit for a move, because the daemon may hang before it hears of the move.
 """
 
 from collections.abc import Callable

@@ -2,6 +2,11 @@
 
 The timeouts about a node's VMs count from the last moment at which it may have renewed its hold. A node outside this ring
 cannot renew it while this node has a lease. About a node in this ring, only this node's keeper knows.
+
+In a pair, a commit needs both daemons, so the healthy node could not even restart its own VMs beside a held node. It therefore
+goes on alone (core/fencing/alone), with the tie-breaker's vote, one deadline after the held node's daemon has left the view. By
+then that daemon has had no lease for longer than the watchdog's timeout. So neither it nor a new daemon is current (safety rule
+25). No proof is needed, because no VM of the held node moves.
 """
 
 from dataclasses import replace

@@ -1,6 +1,13 @@
 """The master ties the VMs to a held node that may have changed there (safety rule 51).
 
+Safety rule 51, changes during a hold: No VM boots from a definition or state that a held node may have outdated. The node's
+keeper names the changed VMs, and the master ties them to that node before any request or relocation.
+
 The tie is a need that only this node meets. So it binds every later master. `needs.OF_HOLDS` says which report ends it.
+
+If the drift is unknown, all VMs of the node are tied. A change under a working daemon is no drift, so a usual failover waits
+for nothing. A node can still die with a drift: if its lease was not renewed for three beats, or within 30 s of a hold whose
+changes are not recorded yet.
 """
 
 from collections.abc import Collection

@@ -1,4 +1,4 @@
-"""The files of the hold in the run directory: the daemon's permit, and the keeper's report (hold.md#keeper).
+"""The files of the hold in the run directory: the daemon's permit, and the keeper's report.
 
 A file has two slots with the same line: a checksum, the boot's id, and JSON. The writer overwrites the first slot and then the
 second, which needs no free space. If the first slot is torn, that write has not returned, so the second is still in force.

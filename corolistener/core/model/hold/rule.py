@@ -1,5 +1,8 @@
 """The keeper's rule: the keepers prolong among themselves a lease that has not lapsed. tests/models/hold.pml is its model.
 
+Safety rule 49, the hold: The keepers prolong the lease of VMs that already run, for one lease after each beat that a quorum of
+keepers has confirmed. A hold needs no daemon, and gives no right to start, resume or lead.
+
 The invariant: a hold ends at most `lease_ms` after a moment at which this node shared a ring with a node of every quorum that
 can act. Once hold and lease have both lapsed, only a daemon's new lease begins another hold.
 
