@@ -7,6 +7,14 @@ For Ceph, the request has the storage's name, and the monitors instead of disks.
 
 With paths as arguments, the program flushes them instead (host/share_files). A daemon of an earlier release that still runs
 after an upgrade relies on that.
+
+| storage | test | has failed if |
+|---|---|---|
+| a directory | `statfs`; except on NFS, a direct read of one image | an error or a hang; read-only although a VM writes to it |
+| | the table of mounts | its mount is gone or missing; it is empty although VMs have disks in it |
+| block devices | a direct read of the device, or of up to 32 devices of VMs | a read fails or hangs; no such device exists |
+| `rbd` | a TCP connection to the monitors that the VMs name | no monitor accepts it. That counts as a hang |
+| a group with `activation` | a direct read of the active volumes, or else a list of the volumes | a read fails or hangs |
 """
 
 import contextlib

@@ -1,7 +1,14 @@
-"""How a node's row says that no other node may rely on its watchdog (safety rule 43).
+"""How a node's row says that no other node may rely on its watchdog.
+
+Safety rule 43, no needless reset: A watchdog on which no other node relies does not reset its host for VMs. The node first
+waives the watchdog in its committed row, because other nodes may have other settings.
 
 The row then has no watchdog, so that no release accepts its timeout. The step and the device's timeout are in `Known.weak`,
 because every release stores that field.
+
+The node moves one step at a time, in either direction, and only when its present row is committed and on its own disk. So a new
+daemon that finds GRANTED there knows that no committed row has a watchdog. A waived watchdog still resets a node that has
+neither a daemon nor a hold, whose service runs without a lease, or that cannot obey a poison request. xapi mode has no waiver.
 """
 
 from dataclasses import replace

@@ -6,6 +6,10 @@ report until it is proven to run nothing.
 
 A node deactivates the volumes of managed VMs that it does not need. That requires neither a lease nor a current ledger, because
 a volume that is in use cannot be deactivated. Other volumes are never touched.
+
+So a start needs no command to other nodes, and survives a change of master. The reports are not in the ledger, because they are
+true only until the next boot. A member that was away therefore knows nothing about the volumes of absent nodes. That costs no
+safety: a VM leaves a node only by a proof or a release. A failed activation counts as a failed start or migration.
 """
 
 from collections.abc import Iterator

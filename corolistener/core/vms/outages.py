@@ -2,6 +2,11 @@
 
 Nodes notice the beginning and the end of one outage at different times. So a time limit counts only while the same other
 member reaches the storage (safety rule 31).
+
+The shortest limit is the time that a node may need to notice an outage. A drain waits that long too.
+
+The disk of one VM counts as a failed storage for that VM alone, if QEMU's own file fails or hangs while all its paths work
+(effects/vm/devices). That VM is restarted and not migrated, because its guest has lost writes.
 """
 
 from corolistener.core.disk import paths

@@ -1,7 +1,11 @@
-"""Starts, asks and ends the holder, a process that keeps an armed watchdog open (watchdog.md#choices).
+"""Starts, asks and ends the holder, a process that keeps an armed watchdog open (watchdog.md#no-feed-by-accident).
 
 The last close of the device feeds it, and systemd closes its store when the unit stops or fails. The reset would then come
 after the other nodes have their proof. This module imports no other library, so it works when the daemon's imports fail.
+
+If no holder can start, no watchdog is used. systemd's copy of the descriptor serves a downgrade, and outlasts a kill of the
+holder. Each new daemon replaces a missing copy. The keeper borrows the descriptor under a lock, which the daemon takes before
+it disarms. So a held host whose holder was killed is reset.
 """
 
 import contextlib

@@ -18,6 +18,13 @@ ipmi_watchdog does not use the kernel's watchdog core. It implements the magic c
 flags and has no attributes in sysfs. Its timer starts with the first feed, and WDIOS_ENABLECARD feeds it. It reports success
 even if the BMC has refused a change, and reads back its own variable. So we ask the BMC after each change, and every
 BMC_FEEDS feeds.
+
+A change by another program, such as `ipmitool mc watchdog off`, is thus undone, also on a held node. If the BMC keeps refusing,
+the daemon announces the longer timeout, or gives the watchdog up until its restart. Without /dev/ipmi0, it must trust the first
+timeout, and cannot shorten it.
+
+The times of the reset are from the drivers of Linux 6.1; hpwdt is known only from its source. sp5100_tco and hpwdt reset after
+the timeout. IPMI lengthens the timeout only in a kernel panic or a reboot, when no VM runs.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Feeds the watchdog for the keeper, in a thread of its own, because a BMC may hang (watchdog.md#choices).
+"""Feeds the watchdog for the keeper, in a thread of its own, because a BMC may hang.
 
 The keeper borrows the descriptor from the holder for one write. So it has no copy when it exits, and gets none after a disarm.
 """

@@ -1,7 +1,13 @@
-"""Keeps an instance that has ended in the reports to the core, until the storage has answered its last writes (safety rule 31).
+"""Keeps an instance that has ended in the reports to the core, until the storage has answered its last writes.
+
+Safety rule 31, no late write: A VM leaves a failed storage only for a node that reaches it, and no write of the old instance
+lands later. Its node reports the end only after an answered flush, or else has itself fenced.
 
 A killed process may exit while the kernel still retries its writes. They would land over the data of the next instance. So the
 end is reported only after a worker has flushed the disks. Until then, the instance is reported as paused and busy.
+
+So the node answers no poison request meanwhile, and its farewell is no proof. While the storage has failed, QEMU gets only
+SIGTERM, after which it waits for its writes. The instance is reported until all its threads have exited, whatever libvirt says.
 """
 
 import asyncio

@@ -1,9 +1,16 @@
-"""Keeps the disks of a VM open to QEMU's user (safety rule 8; late-writes.md#owners-of-images).
+"""Keeps the disks of a VM open to QEMU's user (safety rule 8).
 
 When an instance ends, libvirt gives its images to root, although the VM may run on another node. An NFS server then refuses
 that guest's writes. libvirt does it between the hook's calls `stopped` and `release`, and passes over a read-only file. So each
 shared image of a managed VM is mounted read-only over itself for that moment. A local file must not be: libvirt counts its
 users in an extended attribute, and with SELinux, a count that it could not lower refuses the next start.
+
+That needs no daemon, and changes no definition. `dynamic_ownership = 0` would break every command that creates a file.
+`relabel='no'` on a disk misses the overlays of its snapshots, and the instances that ran before their adoption.
+
+The hook removes only the mounts of the VM that it is called for, because another VM may be ending. If libvirtd dies before
+`release`, the VM's next `prepare` on that host removes them. The overlay of a `<transient/>` disk is exempt, because libvirt
+must delete it.
 """
 
 import contextlib

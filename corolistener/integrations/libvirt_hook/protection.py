@@ -1,4 +1,4 @@
-"""Mounts an image read-only over itself, and undoes that (late-writes.md#owners-of-images).
+"""Mounts an image read-only over itself, and undoes that (see `owners`).
 
 The mount table is the only record, so neither step needs room on any file system. The flags of a mount show that it is ours.
 The kernel is called directly, because the programs mount and umount may be missing or denied.

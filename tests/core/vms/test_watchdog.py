@@ -1,9 +1,7 @@
 """The table that decides about a host's life, and what `status` shows of it."""
 
-import re
 from dataclasses import fields
 from itertools import product
-from pathlib import Path
 
 import pytest
 
@@ -34,13 +32,10 @@ def test_no_other_reason_for_a_reset_hides_that_the_vms_need_an_isolation():
         assert needs.starves_for_vms(host) == (host.guards_vms and not spared)
 
 
-def test_each_answer_has_facts_a_text_and_a_row_in_the_manual():
+def test_each_answer_has_facts_and_a_text():
     answers = {*Idle, *Feed, *Starve}
-    manual = (Path(__file__).parents[3] / "docs/internals/watchdog.md").read_text()
-    rows = re.findall(r"^\| `(\S+)` \|.*\| (idle|feed|starve) \|$", manual, re.MULTILINE)
     assert set(map(needs.watchdog_need, HOSTS)) == answers
     assert watchdog_text.WHY.keys() == {"stopped", *(each.value for each in answers)}
-    assert dict(rows) == {each.value: type(each).__name__.lower() for each in answers}
 
 
 @pytest.mark.parametrize(

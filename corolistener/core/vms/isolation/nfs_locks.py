@@ -1,6 +1,13 @@
-"""A node that gets VMs of a dead node reports that node's restart to their NFS servers (safety rule 47).
+"""A node that gets VMs of a dead node reports that node's restart to their NFS servers.
+
+Safety rule 47, ending NFS locks: A survivor ends the NFS locks only of a node that is proven off and silent. The proof and the
+VM's new place must be committed, and the node must answer no ping.
 
 The report ends all locks of that node, also those of its unmanaged VMs. So a node that may still reach the server is spared.
+
+Silent means that the node's heartbeat has stood still for `stale_ms`, while the survivor's worked. After the proof of an agent
+or an operator, three beats are enough for all servers, and no disk is needed. Each node announces the name by which a server
+knows it. A name that two nodes announce is not used.
 """
 
 from collections.abc import Set

@@ -1,7 +1,17 @@
-"""Begins, checks and ends the isolation of this node's VMs (safety rule 46).
+"""Begins, checks and ends the isolation of this node's VMs.
+
+Safety rule 46, isolation: An isolation replaces the reset, and ends only if no other instance can have run. The committed rows
+must have all isolated VMs on this node, in the same generations.
 
 The watchdog starves until the isolation is confirmed. So at the deadline of the proof, the node is isolated or reset. Pending
 writes cannot be discarded, so the isolation ends only if no other instance can have run. Otherwise the node is reset.
+
+The pending writes are then ordinary writes under a lease. After any other row, a poison request or a recovery, the node neither
+disarms nor says farewell.
+
+A confirmed node whose service has stopped lengthens its timeout without a commit, because the proof no longer needs its reset.
+So the VMs outlast a restart of the daemon. Any other longer timeout is committed first. When an isolated node must starve its
+watchdog, one last feed sets the short timeout again.
 """
 
 from corolistener.core.ledger import replication

@@ -1,6 +1,9 @@
 """Whether this node can isolate its VMs, and which timeout its watchdog should have for that reason (safety rule 46).
 
 The short timeout is in force only while it costs nothing that the usual one would survive.
+
+It is a setting of its own, so that a node that cannot isolate falls back to the usual timeout by itself. A planned restart of
+the daemon has the usual timeout too, if the cluster can record that.
 """
 
 from corolistener.core.fencing import offers

@@ -1,4 +1,10 @@
-"""Stops the watchdog of an idle node, arms it again, and holds work back meanwhile."""
+"""Stops the watchdog of an idle node, arms it again, and holds work back meanwhile.
+
+An idle node has no duty of a master, no instance of a VM that is or would be managed, and no VM in the ledger. It does not tell
+the others of the stop, because an announcement would add a commit to every failover. The announced timeout stays valid, because
+the node arms the device before it starts or resumes a VM, takes the database or the service, or reports an instance that could
+be adopted. If the arming fails, the node announces that it has no watchdog, and its work waits for that commit.
+"""
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission

@@ -1,4 +1,17 @@
-"""Feeds or starves the watchdog, as the table in `needs` says. Rules: safety.md, "The argument", point 2."""
+"""Feeds or starves the watchdog, as the table in `needs` says. Rules: safety.md, "The argument", point 2.
+
+The deadline allows only `margin_ms` between the end of a lease and the last feed of a host whose VMs run. No feed is later:
+
+- Under a lease, the lane checks the lease again, and refuses a feed while the previous one is in progress.
+- During a hold, daemon and keeper check the hold first, and the other nodes count from its last renewal.
+- While a service that cannot be killed stops, the VMs must be harmless. The other nodes wait for the stop, and then for the
+  timeout.
+- A new timeout, in an isolation or in xapi mode, brings the reset nearer, or the isolation is confirmed.
+- A stopped device is armed while the node has no VM.
+
+A call can outlive the process or the connection that made it. So an instance that is found suspended at a new connection is
+harmless only after a suspend that finds libvirt idle for this VM (`Instance.unsure`).
+"""
 
 from corolistener.core.fencing import offers
 from corolistener.core.membership import admission
