@@ -1,4 +1,10 @@
-"""Finds whether libvirt would migrate from one member to another (moves.md#migration-probe)."""
+"""Finds whether libvirt would migrate from one member to another.
+
+libvirt has no dry run of a migration, and even an offline migration defines a VM on the target. So the command connects to both
+hosts, and compares what the target compares: the host UUIDs, and the security labels of each VM with its drivers. Host names do
+not matter: libvirt has not compared them since 6.2, and we always give the address for the memory. The daemon does not probe,
+because libvirt logs each failed connection, and no failover depends on one.
+"""
 
 import os
 import time

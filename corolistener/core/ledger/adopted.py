@@ -1,8 +1,17 @@
-"""Tracks whether a node has stored that the cluster adopted one of its VMs (safety rule 1).
+"""Tracks whether a node has stored that the cluster adopted one of its VMs.
+
+Safety rule 1, report every instance: A node reports every active domain whose name or UUID the ledger knows, whatever the
+settings say. Only a complete inventory without the VM, under any name, proves that an instance is gone.
 
 The node's next daemon process learns that from the row on its disk, or from the instance's label. Without both, it may take
 the VM for unmanaged, let it run without a lease, and feed the watchdog. Until one is known to be stored, the row has a mark,
 and neither a timeout nor a farewell that omits the VM is a proof (core/fencing/proofs).
+
+A stored ledger version shows that the row is stored only if it is from the term of the adoption. In a later term, the master
+records in the row that the node has stored that term.
+
+A VM stays in the ledger even if it no longer meets the conditions of an adoption. It is still suspended without a lease, but is
+not moved. A release (`manage="no"`) is a committed change too. Until the commit, the instance may run only under a lease.
 """
 
 from dataclasses import replace

@@ -3,6 +3,11 @@
 A move is stored in the VM's ledger row (`to`). During the move, neither node starts or resumes the VM on its own. The master
 ends the move only when it has reports from both nodes, or a proof that a lost node runs nothing. So a move survives a change of
 master, a daemon restart, and a migration that fails half-way on either side. Rules: moves.md, "Moves".
+
+A report counts only if its sender knew the VM's current row. The inventory in a Hello does not, because its sender may have
+acted on an older row since. The target may have reported "no instance" and stalled before the instance arrived. So after the
+attempt, the master sets `asked` in the row, and both nodes report again. The proofs `farewell` and `suspend` are never valid
+for a target.
 """
 
 from collections.abc import Sequence

@@ -2,6 +2,9 @@
 
 A new master needs no handover. It finds the pending relocations in the ledger: they are the placements on lost nodes. So no
 relocation is lost when a master dies.
+
+In each pass, the master places only one group of VMs: those of lost nodes, those that failed too often, or those of a drained
+node. The next group waits until the ledger has these placements. Otherwise two plans could use the same free memory.
 """
 
 from collections.abc import Callable

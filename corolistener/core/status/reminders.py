@@ -1,4 +1,8 @@
-"""Once a minute, the master logs the VMs that should be running but are not, with the reasons (safety rule 12)."""
+"""Once a minute, the master logs the VMs that should be running but are not, with the reasons.
+
+Safety rule 12, no silent wait: No VM waits without a log entry. Every minute, the master logs `proof-missing` for each unproven
+node, and `vms-wait` for each other reason.
+"""
 
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.status import vm_states

@@ -1,6 +1,10 @@
 """A live migration leaves the VM suspended on its target. Only the target's daemon resumes it (moves.md, "Moves").
 
 The hypervisors transfer a VM without the daemons. It can arrive late, on a node that has no daemon or counts as switched off.
+
+The target resumes at once only if it has watched the VM arrive, and has heard of no failure. After a restart or a stall, it
+waits for the source's report of success. It always waits if the source has no latch. The source says so in the label of the XML
+that it sends, so the target cannot have the instance without that knowledge.
 """
 
 from collections.abc import Set

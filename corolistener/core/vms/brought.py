@@ -1,7 +1,13 @@
-"""Instances that a host brings into the cluster, whatever the ledger says of their VMs (safety rule 56).
+"""Instances that a host brings into the cluster, whatever the ledger says of their VMs.
+
+Safety rule 56, a joining host's VMs: A VM that runs only on a joining host is taken as it is found, whatever an old row says.
+Its instance counts as any other if the VM may have run elsewhere since.
 
 If a row places the VM elsewhere, the instance is rogue at first. So the master freezes the row, and looks for other instances.
 Without one, it places the VM here. Unlike other rogue instances, this one goes on, and its definition replaces the row's.
+
+Meanwhile the guest is suspended only if the cluster would start the VM: its row is on, and has no mark of a migration out of
+the cluster.
 """
 
 from corolistener.core.ledger import member_reports

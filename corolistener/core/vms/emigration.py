@@ -1,4 +1,7 @@
-"""Keeps a VM from starting after a user has migrated it out of the cluster (safety rule 55).
+"""Keeps a VM from starting after a user has migrated it out of the cluster.
+
+Safety rule 55, migrations out of the cluster: A VM that has migrated out of the cluster, or may have, starts only by force. A
+mark in its row binds every master, and outlasts the source.
 
 libvirt calls no hook on the source, so such a migration cannot be refused. This node puts a mark into its reports of the VM,
 and the master records it like any other need.
@@ -12,6 +15,14 @@ These migrations go unnoticed, and are accepted limits. Only an image lock then 
 - The cluster moves the VM live, and cannot tell the job from its own: by its options, or because no daemon watches.
 - A user has started the VM on a host without the hook while the cluster was disarmed, and migrates it from there.
 - The last answer is lost while the latch is not closed, so libvirt itself resumes the source.
+
+The mark is "may have left" from the target's acceptance on. The source also closes the latch. Unless it is disarmed, it aborts
+the migration if the latch is refused, or if the mark is not committed within 2 s. That mark ends if the VM runs on after the
+job, or ends before libvirt has paused it. A daemon that finds a paused instance sets the mark, unless it has seen that pause's
+move.
+
+After a complete migration, the mark is "left". The row stays, even after `--undefinesource`. So libvirt's hook refuses the VM,
+and other VMs with its disks, on every member. After a migration back, the mark ends when the VM runs here with a new label.
 """
 
 from dataclasses import replace

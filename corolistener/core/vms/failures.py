@@ -1,4 +1,10 @@
-"""VMs that this node cannot keep running or cannot move: counting failures, giving up, and trying again."""
+"""VMs that this node cannot keep running or cannot move: counting failures, giving up, and trying again.
+
+A node that gives a VM up destroys any remaining instance, and reports that. It so promises not to start the VM again until its
+placement has a new generation. So does the node of a VM that the ledger records as shut down. A missing report from a live node
+proves nothing. A restarted daemon does not know these promises. That is safe, because reports of the former process do not
+count in the new view.
+"""
 
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves

@@ -1,7 +1,14 @@
-"""Closes the latch for a user's migration, and releases it after any migration that has failed early (safety rule 54).
+"""Closes the latch for a user's migration, and releases it after any migration that has failed early.
+
+Safety rule 54, the latch: Memory that a migration has sent never runs on the source again, unless the VM has not run on the
+target. The latch makes QEMU refuse that resume, whatever the storage locks.
 
 `MigrateVm` closes the latch itself, and `ResumeVm` may release it. A latch that stayed would stop the guest after a snapshot.
 The release of a suspended instance succeeds only if QEMU has not completed the migration. So its outcome tells that too.
+
+After a complete migration, the latch is released only if this daemon has heard from the target, after the failure, that the VM
+has never run there. A dump or a snapshot trips the latch too; libvirt then reports an error, and the daemon resumes the guest.
+A caught instance is ended with SIGKILL, so that QEMU stores no outdated metadata of a qcow2.
 """
 
 from corolistener.core.model.migration.transfer import Latch

@@ -1,6 +1,17 @@
 """The table that ends every live move, from one value for each side (moves.md, "Moves").
 
 The values come from the members' reports, so the master and both nodes of the move read the same table.
+
+While both nodes have an instance, one gives way:
+
+- After a failure, the target destroys its suspended instance. One that was last seen arriving gets 3 s first, because it may
+  run by now.
+- If the guest has run on the target, the source destroys its suspended instance.
+- If both run, a user has started one. The instance without the label of its placement is suspended, or the source's if the
+  labels are inconclusive. The VM is frozen.
+
+A VM that goes on keeps its generation. The source asks its hypervisor, so its value outlasts a restart of its daemon. A target
+whose daemon has restarted vouches for nothing.
 """
 
 from collections.abc import Container

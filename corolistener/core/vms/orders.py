@@ -1,4 +1,14 @@
-"""What operators want of the VMs on this node (safety rule 50)."""
+"""What operators want of the VMs on this node.
+
+Safety rule 50, the last command wins: The master writes each accepted start, stop or restart into the VM's row as a wish, which
+replaces the previous one. The command is answered, and the node acts, only after the commit.
+
+- The wish is not the fact. The row stays `on`, so the VM keeps its memory and needs a proof. A move deletes the wish.
+- The master drops a wish if an instance without a label runs in place of a labelled one, because a user has then started the VM
+  again. A wish for an absent node stays: its order with a start by hand is unknown.
+- A start gives no new generation to a VM that may run unseen, because its node would destroy that instance.
+- The master drops a queued request when its command has timed out, and a queued start when it grants a later request.
+"""
 
 from corolistener.core.ledger import wishes
 from corolistener.core.model.reports import Pause

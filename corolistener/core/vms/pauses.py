@@ -1,7 +1,16 @@
-"""Determines the cause of a pause: this node, the VM's user, a hypervisor job, or a VM failure (safety rule 11).
+"""Determines the cause of a pause: this node, the VM's user, a hypervisor job, or a VM failure.
+
+Safety rule 11, every pause has a reason: The node resumes a VM that it has suspended itself or that a failure has paused. It
+leaves a user's pause alone, and waits for the end of a job.
 
 If the cause is uncertain, the node assumes that it suspended the VM itself, and resumes the VM once it has a lease. At worst, a
 user must then pause the VM again. That is better than a VM that stays suspended forever after an outage.
+
+The cause is uncertain without a lease, in the first 5 s of a daemon process, and for an instance without a label that was
+paused before. A user's pause is kept in the label, which survives restarts of the daemon and of libvirtd.
+
+An instance that is paused for a job is not confirmed suspended, because a dump resumes it. Without a lease, the job is aborted.
+The dump of an instance that was paused before goes on, unless the guest's watchdog has caused it.
 """
 
 from corolistener.core.model.config import Timing

@@ -1,7 +1,17 @@
 """Detects foreign instances, which this daemon must not touch, and rogue instances, which a user started on the wrong node.
 
+Safety rule 9, the UUID identifies: Every action on an instance contains the VM's UUID, and no domain with another UUID is
+touched. The same UUID under another name is the same VM.
+
 A VM is foreign if it is not in the ledger and must not be adopted, or if it merely shares its name with a VM in the ledger
 (safety rules 1 and 9).
+
+A name is free if the old VM was shut down and undefined on its node, and no member has an instance. The master removes the old
+row, and adopts the new VM only after its node has stored that. Until then, that node would let the VM run without a lease.
+
+A VM that a user starts on a node without a lease is suspended, because it may also run elsewhere. If it has no label and the
+ledger does not require it to run, no other node starts it. So it is not destroyed, and the next primary view adopts it, unless
+another member has an instance too. It is resumed if its placement has the expected generation, and restarted otherwise.
 """
 
 from collections.abc import Iterable

@@ -1,11 +1,16 @@
 """On a new node, VMs that were never in a ledger may run without a lease. This lasts until the cluster adopts them.
 
+Safety rule 13, VMs that no ledger knows: A new daemon does not suspend VMs that no ledger has ever known. The node reports them
+for adoption only after it has had a lease and has stored a ledger.
+
 The daemons of a new cluster start one after the other, so at first there is no quorum. The VMs that already run are not managed
 yet. No other node would start them, so they are exempt from suspension.
 
 This exemption must end before other members can adopt the VMs. So the node reports the VMs only when the exemption is no longer
 needed. That is the case once the node has had its first lease and has stored the ledger on disk for the next daemon process.
-See safety rule 13.
+
+The label tells a new node from one whose disk has lost the ledger. A new node also feeds its watchdog while the hypervisor does
+not answer or the service does not stop, as long as no other node can rely on that watchdog (`dangers.is_founding_node`).
 """
 
 from corolistener.core.model.lifecycle import Mode

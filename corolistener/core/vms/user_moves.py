@@ -1,4 +1,24 @@
-"""Follows a migration that a user has begun through libvirt (safety rule 53). Such a VM runs as soon as it has arrived."""
+"""Follows a migration that a user has begun through libvirt. Such a VM runs as soon as it has arrived.
+
+Safety rule 53, migrations by users: A user's migration arrives only under a committed move, and with its source's consent to
+this very job of libvirt.
+
+1. At `migrate`, the target's hook asks the master for an ordinary move. The row names the job by the time of its start.
+2. The master grants it only while the source reports that job with harmless flags, because the hook sees no flags. The cluster
+   would resume a VM that `--suspend` leaves paused. After a switch to post-copy, it would destroy a source that still has
+   memory.
+3. The source consents when it would begin a migration of its own, and after it has closed the latch.
+4. The target defines the VM from the ledger, so that no leftover becomes its definition. A transient VM stays transient, unless
+   the target has such a leftover. It is refused if its TPM state is on a share, because a destroy deletes that.
+5. At `prepare`, only an instance with the row's generation in its label passes. So `virsh start` stays refused on the target.
+6. From `prepare` on, the VM counts as having run on the target. Only an orderly exit of QEMU takes that back
+   (effects/vm/reports/incoming), or libvirt's status file just after a kill by the cluster.
+7. The source of a mirror goes on alone only when the target has demoted, or is proven off. Otherwise the guest could arrive and
+   read a stale copy before DRBD there has noticed a cut.
+
+A pause or a stop on the target is its user's. A restart of the target's daemon before the move's end forgets that, and resumes
+the VM. A held target sends no report, so the source aborts the migration.
+"""
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence

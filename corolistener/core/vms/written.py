@@ -1,4 +1,12 @@
-"""What this node reports about the definitions in its hypervisor, whether their VMs run or not (safety rule 15)."""
+"""What this node reports about the definitions in its hypervisor, whether their VMs run or not.
+
+Safety rule 15, the newest definition: The stored definition is as new as the instance. The node reads a VM again after
+everything that may change it, and no VM starts from a definition with other disks.
+
+Only on the VM's origin (core/model/origin) is a different definition a user's edit. The origin reports data that only it has as
+needs that no other node meets, so `plan` knows in advance. `vm start --force` drops these needs. A transient VM has the
+definition that libvirt derives from the instance. If libvirt loses the definition of a running VM, the daemon restores it.
+"""
 
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import replace

@@ -1,4 +1,9 @@
-"""What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety rule 15). Blocks."""
+"""What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety rule 15). Blocks.
+
+Saved memory contains the instance's label. While the placement has the same generation, the VM counts as stopped by its user.
+If the placement is newer, the memory is older than the disks, and the node deletes it. An image without a label is never
+deleted, and the VM is not started beside it.
+"""
 
 import errno
 import ipaddress

@@ -1,8 +1,16 @@
 """Determines why an instance stopped: a user stopped it, this daemon stopped it, it crashed, or it migrated.
 
+Safety rule 14, one cause of an end: The end of an instance has exactly one cause. Until the node knows it, the node starts
+nothing, and reports the VM as `in-doubt`.
+
 libvirt sends a SHUTDOWN event if the guest powered itself off or if a signal terminated QEMU. A STOPPED event follows. A stop
 through libvirt's API (destroy, shutdown or save) is attributed to a user, unless this daemon made the call. A crash, a killed
 QEMU and a migration are never attributed to a user.
+
+The cause comes from the event, or from libvirt's stored reason if events were lost. Three seconds without a cause count as a
+crash; a late event corrects that only before the next start. A stop that this node requested needs no event: the label
+`ending="asked"` tells the next daemon process, and the target of a migration. If the stop is called off other than by `vm stop
+--cancel`, the label explains a guest's shutdown for 15 minutes, but no destroy.
 """
 
 import math

@@ -1,9 +1,12 @@
-"""Refuses an incoming migration whose QEMU could not write to its disks (safety rule 54; moves.md#write-access-of-a-target).
+"""Refuses an incoming migration whose QEMU could not write to its disks (safety rule 54).
 
 QEMU opens its images for writing only at the resume, when the source can no longer take the guest back. libvirt calls the hook
 with `started` after it has labelled the disks, and before the source sends a page. A failure then costs nothing.
 
 Only a definite answer refuses. If the check fails or hangs, the migration goes on.
+
+A false refusal would block a drain. The kernel is asked, because rules about owners would miss ACLs and an NFS server. The
+check misses denials by SELinux or AppArmor, and later faults. They cost the guest its memory.
 """
 
 import errno

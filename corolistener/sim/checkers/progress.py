@@ -35,7 +35,7 @@ TASK_MS = 15_000
 MOVE_MS = 20_000
 """The additional time for a VM that is being moved: the slowest migration, and the wait for late reports."""
 CRASHES, CRASHES_MS = 3, 600_000
-"""The cluster may give a VM up after this number of crashes within this time (instances.md, "Promises")."""
+"""The cluster may give a VM up after this number of crashes within this time (core/vms/failures)."""
 
 Task = tuple[str, int]
 """What the cluster has not done yet, and the time from which nothing is in the way."""

@@ -1,7 +1,10 @@
-"""Judges the progress of one live migration from the hypervisor's counters (moves.md#migrations).
+"""Judges the progress of one live migration from the hypervisor's counters.
 
 The hypervisor sends the memory in rounds. Each round sends the pages that the guest has changed during the round before. So the
 memory that is left falls within every round, and only the sizes of the rounds show whether the migration will end.
+
+A limit on the total time would end the migrations of large VMs. The least memory that was ever left is no measure either: it is
+almost zero at the end of the first round, however long the second takes.
 """
 
 from dataclasses import dataclass

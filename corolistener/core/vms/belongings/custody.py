@@ -1,7 +1,20 @@
-"""Puts the belongings of this node's VMs in place, and copies them after each change (safety rule 45).
+"""Puts the belongings of this node's VMs in place, and copies them after each change.
+
+Safety rule 45, the newest TPM and variables: A VM starts with its newest TPM state, firmware variables and records of
+snapshots. Its row names a copy, and the node whose files are at least as new.
 
 The order is fixed: restore the files, restore the records, have the ledger name this node, and only then make copies. So a
 leftover never becomes a copy, and a restore never undoes what a copy has recorded.
+
+- Only the VM's node offers a copy. The master records it once a majority, or every member with a hypervisor, has fetched it.
+- The named node and the origin keep their files unless these are missing or torn. Files are read until two reads agree, and are
+  synced before they are copied. So a power loss leaves nothing older than the copy.
+- A node does not release a stopped VM until its last copy is recorded. If that fails, a move ends on the former node.
+- Before a live migration, the row marks the copy as moving. Only then does the source delete the records that the copy has.
+  Whichever node has the VM afterwards finds the mark, and restores them.
+- The source keeps its files until the row names the target for them, because the target may die at the arrival.
+- The row keeps the needs `its TPM state` and `its firmware variables`, so a release without copies never starts the VM
+  elsewhere. They do not count while the VM's node reports that its copies are current.
 """
 
 from corolistener.core.ledger import copies, replication

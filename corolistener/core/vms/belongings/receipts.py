@@ -1,6 +1,10 @@
 """The target of a live migration stores that the VM's newest files are here (safety rule 45).
 
 The ledger learns that later, or never if this node is cut off. After a boot, the older copy would replace the files.
+
+A receipt has the generation in which this node has restored the files, or has resumed the VM. It counts for a start in that
+generation or the next. It also names the ledger version of the VM's first copy, so it is void once the VM was forgotten and
+adopted anew.
 """
 
 from corolistener.core.ledger import copies

@@ -1,4 +1,8 @@
-"""The network, the bandwidth and the throttle with which a live migration begins."""
+"""The network, the bandwidth and the throttle with which a live migration begins.
+
+QEMU applies the throttle (auto-converge). It cannot be switched on later, but it ends with the migration, even if the daemon
+has died. A CPU quota would stay on the VM.
+"""
 
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import paused

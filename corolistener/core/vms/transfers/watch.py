@@ -1,7 +1,14 @@
 """Reads the counters of this node's migrations every second, and aborts those that are cancelled or make no progress.
 
-An abort decides nothing. It may come too late, or have no effect. The migration has ended only when the hypervisor says so, and
-the move then ends like every other move (core/recovery/migration).
+Safety rule 39, an abort decides nothing: The source reports a failed migration only when the hypervisor's job has ended. An
+abort may come after the last page, or wait in a libvirtd that hangs.
+
+The move then ends like every other move (core/recovery/migration).
+
+The source judges, because only it has the counters, and it needs no master for an abort. A cancellation is stored in the VM's
+row, so it outlives the daemon and the master. A hung migration keeps its row, and counts on both nodes. A new daemon that finds
+the job of its move watches it, and starts no second migration. A job that outlives a reported failure is aborted, because it
+would keep the guest throttled.
 """
 
 from corolistener.core.membership import presence

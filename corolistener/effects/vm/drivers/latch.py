@@ -1,4 +1,4 @@
-"""The latch: a QEMU that has sent all of its memory refuses to run the guest again (safety rule 54, moves.md#latch).
+"""The latch: a QEMU that has sent all of its memory refuses to run the guest again (safety rule 54, moves.md#the-latch).
 
 QEMU deactivates all block nodes at the end of a migration, and runs the guest again only if it can activate them all. The
 latch is a node of no disk, whose activation always fails.
@@ -6,6 +6,25 @@ latch is a node of no disk, whose activation always fails.
 QEMU also activates the nodes when a migration fails in its final pause. Before 10.2, it then runs the guest anyway. The latch
 is *spent*: it stays inactive, and QEMU 7.2 aborts at the end of the next migration or save. From 10.2 on, QEMU is *stuck*: it
 stays in `finish-migrate`, where it refuses every resume.
+
+A spent latch is replaced at libvirt's event of that resume, and before every migration. A stuck QEMU is freed by a dump to
+/dev/null. That can take minutes, so no action waits for its end. It is never aborted, because QEMU would crash. A migration
+that begins before its end is refused; one out of the cluster cannot be, and its guest arrives stuck.
+
+QEMU has reopened the disks when the latch catches. It may then repair the reference counts of a qcow2 with `lazy_refcounts`, or
+store persistent bitmaps, while the target uses the image. That can overwrite new data, and `qemu-img check` does not notice.
+Such an image is *fragile* on a block device, a network disk or a mount with `nolock`, and its VM migrates without the latch.
+
+The latch needs the option `x-check-cache-dropped`, which QEMU calls unstable. A QEMU without it would refuse the node, and so
+the migration. The alternatives are worse:
+
+- A process that waits for QEMU's lock: network disks have no such lock, and on a share it would keep the target out.
+- A target that waits for the source's report: every pause is longer, and libvirt resumes a user's migration by itself.
+- A daemon that destroys the source at the last page: libvirt may be faster, and the daemon may be dead.
+
+If no daemon works, this releases the latch of a *running* guest:
+
+    virsh qemu-monitor-command web '{"execute": "blockdev-del", "arguments": {"node-name": "corolistener-latch"}}'
 """
 
 import json

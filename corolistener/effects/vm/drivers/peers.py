@@ -1,4 +1,4 @@
-"""Asks a libvirtd for the facts by which it refuses a live migration (moves.md#migration-probe). Blocks, changes nothing."""
+"""Asks a libvirtd for the facts by which it refuses a live migration (cli/common/migration_probe). Blocks, changes nothing."""
 
 import contextlib
 import errno

@@ -1,7 +1,17 @@
-"""Xen through libvirt's driver libxl (docs/coming-from/xen.md, safety rule 35).
+"""Xen through libvirt's driver libxl (docs/coming-from/xen.md).
+
+Safety rule 35, ask Xen: With Xen, the state of an instance is what Xen reports. Every read and every suspend asks `xl`, between
+two equal answers of libvirt about the guest's state and job.
 
 libvirt only remembers what it has done to a guest. So the state comes from `xl`, and libvirt adds whether it has a *job* for
 the guest: it holds one during every start, reboot and migration, while it calls the guest "shut off" or "running".
+
+- A reboot creates an unpaused instance without a label. The hook allows that only under a lease. Until the job ends, the VM is
+  not confirmed suspended.
+- libvirt reports a reboot like a shutdown by the user. So that event is ignored if a new instance exists
+  (effects/vm/stop_causes).
+- A migration cannot be aborted. Without a lease, the node pauses the guest with `xl`, and does not wait for the migration.
+- When it connects to libvirt, the node destroys a guest with a managed VM's UUID that only Xen knows.
 """
 
 import contextlib

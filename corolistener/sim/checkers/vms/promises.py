@@ -1,4 +1,4 @@
-"""Checks two rules about VM starts (instances.md, "Promises" and "Moves").
+"""Checks two rules about VM starts (core/vms/failures; moves.md, "Moves").
 
 A daemon must not run a VM after reporting that it has stopped trying to start the VM. A migration target must not run a VM
 before the migration is complete.
