@@ -1,4 +1,8 @@
-"""Finds out whether a shared storage is reached through the same network card as the ring. Sends nothing, and blocks."""
+"""Finds out whether a shared storage is reached through the same network card as the ring. Sends nothing, and blocks.
+
+The card is found by the route to the NFS server, or to the iSCSI or NVMe/TCP target. So the storage must be mounted first. If
+no server is found, as with `rbd`, `init` chooses the long timeout on a machine without a second network.
+"""
 
 import contextlib
 import ipaddress

@@ -1,4 +1,8 @@
-"""Measures what the VMs of a silent node would wait for: the proof, and the end of its locks."""
+"""Measures what the VMs of a silent node would wait for: the proof, and the end of its locks.
+
+The locks of Ceph and NFSv3 are not tested. If the node boots before its proof is due, the drill shows only when that would have
+been.
+"""
 
 import contextlib
 import subprocess

@@ -3,6 +3,9 @@
 qnetd tells clusters apart only by their names. A namesake's client takes the place of a dead node, and the survivor then gets
 no vote. qnetd has no request for its names, but it refuses a client whose tie-breaker differs from its cluster's, before that
 client counts (qnetd-client-msg-received.c). So a greeting with a tie-breaker that nobody uses changes no cluster.
+
+qnetd may log the greeting as an error. The question does not find a cluster that is wholly off, and a qnetd that requires TLS
+does not answer it. A running cluster cannot be renamed, so a namesake needs another qnetd.
 """
 
 import contextlib

@@ -1,6 +1,10 @@
 """Which outages a node's VMs survive with their memory, and how long they wait after its death (fencing.md#timers).
 
 Both follow from the same timeout: the longer a node may be silent without harm, the later its silence is a proof.
+
+Isolation, a heartbeat disk or a storage without image locks lets a suspended VM wait for any length of time. Otherwise a
+cut-off node must end its suspended VMs to free their locks. With fence agents, it does so only after WITH_AGENT_MS. If the
+agent fails, the failover takes that long.
 """
 
 from collections.abc import Iterable, Sequence

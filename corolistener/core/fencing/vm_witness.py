@@ -1,9 +1,12 @@
-"""The VM witness: before a lost node is fenced, every member pings the node's VMs (docs/reference/fencing.md#the-vm-witness).
+"""The VM witness: before a lost node is fenced, every member pings the node's VMs (docs/guide/fencing.md#the-vm-witness).
 
 An answer holds the fence agents back, for at most `witness_hold_ms`. Silence proves nothing, so no other decision reads the
 answers. Proofs that need no agent do not wait, and neither does an operator's request to fence.
 
 The master asks in rounds. Every member records the end of the hold, so a new master does not start it again.
+
+The witness adds about a second to the fencing of a dead node, or up to four if the name server or a member does not answer. In
+a pair with fence agents alone, it can cost the master its head start. The other node then survives.
 """
 
 from corolistener.core.fencing.scope import FencingScope, Hearing

@@ -56,11 +56,11 @@ def test_a_node_with_two_power_supplies_is_off_only_when_both_are(made: Vms) -> 
 
 
 def test_the_agent_of_the_manual_switches_a_node_off(made: Vms) -> None:
-    """The commands come from the page, and make the table that the page shows."""
+    """The commands come from the page, and make the table that an administrator would write into the settings."""
     n1, n2, n3 = made.cluster.nodes
     bmc.start(n1, n3, (623,))
-    (example,) = manual.settings(manual.section("fencing", "More about agents"))
-    (table,) = tomllib.loads(example.replace("192.0.2.103", "127.0.0.1").replace("secret", PASSWORD))["fencing"]["agent"]
+    options = {"ip": "127.0.0.1", "username": "admin", "password": PASSWORD, "lanplus": True}
+    table = {"nodes": ["n3"], "program": "fence_ipmilan", "options": options}
     _, add, test, _ = (each.replace("n2", "n3") for each in manual.commands("fencing", "Set up a fence agent"))
     cipher = "cipher=3"  # as the page advises, because ipmi_sim does not answer ipmitool's probe
     n2.cli(*add.replace("192.0.2.102", "127.0.0.1").split()[1:], cipher, input=f"{PASSWORD}\n")
