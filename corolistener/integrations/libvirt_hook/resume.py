@@ -7,6 +7,7 @@ Only a definite answer refuses. If the check fails or hangs, the migration goes 
 
 A false refusal would block a drain. The kernel is asked, because rules about owners would miss ACLs and an NFS server. The
 check misses denials by SELinux or AppArmor, and later faults. They cost the guest its memory.
+Xen has no such check.
 """
 
 import errno

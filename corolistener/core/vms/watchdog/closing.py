@@ -1,4 +1,8 @@
-"""Gives the watchdog up when the daemon leaves the cluster."""
+"""Gives the watchdog up when the daemon leaves the cluster.
+
+A daemon that ends without a leave keeps the watchdog armed, also after `prepare-restart` and a stop. Unless the node is held,
+only a daemon that works again in time prevents the reset. Stopping or removing the units does not.
+"""
 
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission

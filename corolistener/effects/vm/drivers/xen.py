@@ -12,6 +12,9 @@ the guest: it holds one during every start, reboot and migration, while it calls
   (effects/vm/stop_causes).
 - A migration cannot be aborted. Without a lease, the node pauses the guest with `xl`, and does not wait for the migration.
 - When it connects to libvirt, the node destroys a guest with a managed VM's UUID that only Xen knows.
+
+For a migration, the daemon connects to `migrate_uri` too, and defines the VM on the target first. If the migration fails, that
+definition stays there, and is harmless. A reboot is a destruction and a start: if the hook refuses it, that counts as a crash.
 """
 
 import contextlib
