@@ -1,4 +1,4 @@
-"""Finds a shared storage on a local DRBD device (storage.md#drbd), and a VM that bypasses a mirror.
+"""Finds a shared storage on a local DRBD device, and a VM that bypasses a mirror.
 
 It reads only /dev, /proc and /sys.
 """

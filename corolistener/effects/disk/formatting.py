@@ -1,4 +1,8 @@
-"""Makes a heartbeat disk, but only of a device or file that shows no sign of another use."""
+"""Makes a heartbeat disk, but only of a device or file that shows no sign of another use.
+
+A heartbeat file has 1.3 MiB. A full share does not stop its beats, unless the server copies on write. A copy of the file is
+recognised by its inode number, so not on FUSE, and not if the copy happens to get the same number.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,8 @@
-"""Keeps the mount of a shared storage: mounts it if it is missing, and has it outlast the daemon at a shutdown."""
+"""Keeps the mount of a shared storage: mounts it if it is missing, and has it outlast the daemon at a shutdown.
+
+A line in /etc/fstab, an enabled mount unit and an automount all count. `systemctl mask --runtime` keeps a share unmounted, but
+has no effect on a mount unit in /etc/systemd/system.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,7 @@
-"""Deletes the overlays of `<transient/>` disks that a dead node has left. libvirt refuses to start the VM while one exists."""
+"""Deletes the overlays of `<transient/>` disks that a dead node has left. libvirt refuses to start the VM while one exists.
+
+With `root_squash`, the deletion may fail. The user must then delete the file that `vm show` names.
+"""
 
 import contextlib
 import fcntl
