@@ -1,4 +1,9 @@
-"""The room for snapshots on mirrors with a qcow2 image. It is read from the volume below DRBD (safety rule 52, point 8)."""
+"""The room for snapshots on mirrors with a qcow2 image. It is read from the volume below DRBD (safety rule 52, point 8).
+
+The mirror's upkeep row has the room, because the fields of the mirror's own row never change. That row also says whether a
+mirror is an image, because a guest can write any header to its raw disk. The used clusters are counted: libvirt knows only the
+highest write since QEMU's start, and never sees that a deleted snapshot has freed room.
+"""
 
 import contextlib
 import json

@@ -1,6 +1,9 @@
 """Finds a VM that writes to the image of `mirror create --from`, where QEMU's lock does not show it.
 
 libvirt gives QEMU a /dev of its own, and neither a block device nor every share carries locks to another host.
+
+A VM on another host is found if the image is a mirror, or is in `shared_storage`. If that host's libvirt cannot be asked, only
+its managed VMs are found.
 """
 
 import contextlib

@@ -1,4 +1,8 @@
-"""The two ways in which a host checks its copy: it reads the source of a rebuild, and compares both copies in a scrub."""
+"""The two ways in which a host checks its copy: it reads the source of a rebuild, and compares both copies in a scrub.
+
+DRBD would detach the source of a rebuild at a bad sector, so the source is read below DRBD first. A resync after an outage is
+not checked first, because it reads only recently written blocks.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace

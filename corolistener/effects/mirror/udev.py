@@ -2,6 +2,9 @@
 
 A rule names exactly one mirror, because a volume of the user's may have a similar name. No boot activates our volumes, so
 the rules need not outlast one.
+
+The rules do not cover a user's LVM snapshots. Without the daemon, `lvchange -ay -K vg0/mirror-NAME` activates a volume, but
+shows it to udev.
 """
 
 import contextlib

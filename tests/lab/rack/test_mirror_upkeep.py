@@ -1,4 +1,4 @@
-"""mirror-upkeep.md on the README's mirrored cluster, under guests that count their writes. The tests share one rack."""
+"""The upkeep in mirrors.md on the mirrored cluster, under guests that count their writes. The tests share one rack."""
 
 import contextlib
 import re
@@ -45,7 +45,7 @@ def story(founded):
 
 
 def page(heading):
-    return manual.steps("mirror-upkeep", heading)
+    return manual.steps("mirrors", heading)
 
 
 def problem(story, code):

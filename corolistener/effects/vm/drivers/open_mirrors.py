@@ -1,6 +1,12 @@
-"""Refuses the live migration of a VM whose mirror something else on this host holds open (mirroring.md#drbd).
+"""Refuses the live migration of a VM whose mirror something else on this host holds open.
 
 DRBD does not demote an open device, so both hosts would stay primary.
+
+Holders are found by device number, because QEMU has a /dev of its own. Only paths in /dev are examined, so a dead share cannot
+hang the search.
+
+A program that opens the mirror during the migration is not refused. The guest then runs on its new host, but cannot start there
+again until that program has ended.
 """
 
 import contextlib
