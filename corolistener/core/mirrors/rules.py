@@ -1,7 +1,58 @@
 """What a host may do with its copy of a mirror (safety rule 52; tests/models/mirror.pml).
 
-The invariant: a copy that lacks an acknowledged write is excluded by a committed row, or is not UpToDate in its own DRBD.
 Facts come in, and answers go out. core/mirrors/tending gathers the facts, and acts.
+
+Safety rule 52, the copy that counts: A copy of a mirror that lacks an acknowledged write is excluded by a committed row, or is
+not UpToDate in its own DRBD.
+
+A mirror's row may name the only host whose copy counts, with a new number each time. The points of the rule:
+
+1. Permit. DRBD calls the handler when a primary loses its peer, and before a resync. The handler waits for a file in /run,
+   which the daemon writes only while a committed row names its host. The handler knows only the mirror's name. So a mirror
+   that is being removed gets no permit, and an attach and the daemon's start remove a permit with another id.
+2. Take. A host with an UpToDate copy asks for the row if it owns the disk and has no good peer, or if the other copy must
+   catch up. The master refuses if the row names the other host, or if that host may write (core/mirrors/deciding).
+3. Return. Only the named host ends the exclusion. It removes the permit, then sees the peer UpToDate, and never uses that
+   number again. Its own copy must be whole.
+4. Promote only an UpToDate copy that no row excludes, under a lease. The host of the VM's committed placement owns the disk,
+   and is primary even while the VM is off.
+5. Connect. A meeting calls no handler, so a copy is attached without connecting, and connects only if `may_connect`. Between a
+   meeting and its resync, the source writes alone, perhaps without a new UUID. So no VM starts beside a Consistent peer.
+6. Two primaries exist only during a live migration. If their link breaks, a target that lacks some of the VM's memory destroys
+   its instance, and demotes. The source aborts the migration, and gets the row.
+7. Take over. Unless the peer is known to be secondary, the new owner gets the row, and disconnects by force before it starts
+   the VM. It connects again only to a secondary, so no write of the old instance lands later.
+8. Nothing of ours opens a mirror, because a read of a frozen device would hang, and prevent its demotion. A paused instance
+   whose VM belongs elsewhere gets SIGKILL, because QEMU reads its disks after SIGTERM. One exception: the start of a VM that
+   names a mirror as the volume of a pool may refresh that pool.
+9. A blank copy is made only for a new mirror, or if `may_blank_copy` and `has_readable_source`. Meanwhile the old copy is
+   down. If the source is lost first, the old copy is attached, but never connected. A discard of the source then withdraws the
+   order.
+10. Attach. The daemon corrects DRBD's flags before an attach (core/mirrors/trust).
+11. A disk may fail at any moment. DRBD then calls a stale peer UpToDate. So the handler disconnects, unless the host is
+    connected and has the mark "paired" (core/mirrors/trust).
+12. A source that fails during its resync needs an operator (core/mirrors/trust).
+13. A copy is kept apart as by a cut: the other host disconnects first, and takes the row afterwards (`must_drop_link`).
+14. A mirror that begins with one copy names its host from the start. That host forces its zeros to UpToDate only in the stage
+    `creating`, with a permit, and before it connects.
+15. A mirror grows alone on a disconnected primary with a permit. The copies meet only after the other host has extended its
+    volume. A recovery can lose the growth from the row, so no copy is attached below the size in its metadata.
+
+`recover` and `mirror discard` override the rule. Each names the remaining host, which may then promote a Consistent or Outdated
+copy. A recovery never names an excluded copy, and keeps the copies apart until one is discarded. It leaves a mirror alone whose
+remaining host is named and still has its permit. Members that have a quorum may recover only if a mirror needs it.
+
+These states lose nothing, but need an operator:
+
+- Both hosts have lost their power, and one does not return.
+- A host has booted, its copy is not UpToDate, and the other disk has failed or is blank. That disk may have the last writes.
+- Point 10 refuses a mended disk that had failed during a freeze, with the other disk, or while it fed a resync. The guest stays
+  frozen until its host is reset. DRBD refuses likewise if the mirror has grown alone since the last meeting.
+- The named host's disk fails after a resync, before the row is returned. The good copy stays excluded until that disk is
+  attached again, or is discarded.
+- The excluded copy is frozen, and the named copy is Consistent after a boot. A freeze outlasts the guest, so the excluded host
+  must boot too.
+- The source of a resync loses power, and the target's host does not return. The source waits for `recover --without`.
 """
 
 from dataclasses import dataclass

@@ -1,6 +1,20 @@
-"""What a host knows about the age of the two copies without the ledger (safety rule 52, points 10 and 11).
+"""What a host knows about the age of the two copies without the ledger (safety rule 52, points 10 to 12).
 
 DRBD forgets which copy is newer when a disk fails. The effect for mirrors asks these rules, and so does the simulator.
+
+These points are for DRBD 8.4. DRBD 9 gets none of them.
+
+The mark "paired" of point 11 is a file in /run. The handler sets it at the end of a resync that this host has fed, and removes
+it before each consent. The daemon keeps it by `may_rely_on_peer`, before it reports. The permit cannot replace the mark: a copy
+can be ahead without a permit, and a permit outlasts its resync. A current peer must learn of a failure, because it may have
+acknowledged a write alone.
+
+Point 12: during a resync, DRBD acknowledges a write that either disk has taken. If the source fails, no copy has everything. So
+the handler notes that failure in /var/lib/drbd, and only `mirror repair` attaches the copy again. That command warns, but asks
+no question: it destroys no whole copy, and the only other way on is a backup.
+
+A host whose disk fails during a freeze gets no permit while DRBD awaits the handler, because DRBD 8.4 would crash the kernel.
+That can still happen if the disk fails in the moment of the permit.
 """
 
 from dataclasses import dataclass, replace

@@ -1,6 +1,9 @@
-"""Enlarges the activity log of a mirror that an earlier release has attached (mirroring.md#the-activity-log).
+"""Enlarges the activity log of a mirror that an earlier release has attached.
 
 DRBD holds new requests back, waits for the open ones, and replaces the log by an empty one. The peer is not involved.
+
+A fraction of a second remains between the last listing and the call, once for each mirror and host. If the peer is lost and a
+write gets stuck just then, the host's mirrors can stay frozen until the host is reset. No write is lost.
 """
 
 from corolistener.effects.mirror import latency, names, pace

@@ -1,4 +1,12 @@
-"""Tests the disks of disconnected copies, to which DRBD makes no request (safety rule 52, point 11)."""
+"""Tests the disks of disconnected copies, to which DRBD makes no request (safety rule 52, point 11).
+
+A thaw acknowledges the waiting writes even on a dead disk. So while a disk fails this test, its host does not ask for the row,
+gets no VM, and does not thaw. The test detaches nothing: the disk may work again in seconds, and a detached disk cannot return
+under the waiting guest.
+
+A bad disk still becomes the only copy that counts if it fails only its writes, if no test has shown its failure yet, or by a
+recovery. Nothing is tested if the worker cannot start, as when the host's system is on that disk.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,7 @@
-"""Finds a slow disk from the kernel's counters of a volume. It makes no request of its own."""
+"""Finds a slow disk from the kernel's counters of a volume. It makes no request of its own.
+
+A test write would need a place on the disk, and a test that reads misses slow writes.
+"""
 
 import os
 from collections import deque

@@ -1,8 +1,10 @@
-"""Divides `vms.resync_bandwidth_mib` among the resyncs and verifies of this host (mirroring.md#drbd).
+"""Divides `vms.resync_bandwidth_mib` among the resyncs and verifies of this host.
 
 DRBD 8.4 copies a mirror's rates to the peer at each change, and the hosts swap them when they connect. So the rates are read
 back, and never assumed. A host lowers a rate whenever it exceeds the share, but raises it only once for each new share. Two
 hosts with different shares therefore settle on the lower one.
+
+DRBD has no common limit. A new resync can exceed ours by its idle share, for a second or two.
 """
 
 import asyncio

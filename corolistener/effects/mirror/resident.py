@@ -1,6 +1,9 @@
 """Keeps DRBD's handler in memory, so that it also runs when the host's system is on the disk that has failed.
 
 DRBD ignores a handler that cannot be run, and would then serve a stale peer (safety rule 52, point 11).
+
+The module's `usermode_helper` becomes a script of ours, which passes all other calls to the former helper. If the handler can
+start no program, it resets the host at once. While the start of a program hangs, the handler and the guest wait.
 """
 
 import os

@@ -1,4 +1,11 @@
-"""The configuration of one mirror for drbdadm (mirroring.md#drbd)."""
+"""The configuration of one mirror for drbdadm.
+
+Each mirror has a whole configuration in /run, and none in /etc. So the user's files cannot connect a mirror, change its options
+or break its handler. `drbdsetup status` shows the mirrors.
+
+The shared secret is derived from corosync's key, and is in no file. drbdsetup takes it only as an argument, so local users can
+see it while a copy connects, unless /proc has `hidepid`. The options for DRBD 9 follow the source of its tools, untested.
+"""
 
 import hmac
 import shlex
@@ -10,9 +17,11 @@ GLOBAL = "usage-count no; disable-ip-verification; cmd-timeout-short 0; cmd-time
 """By default, drbdadm kills a handler after ten minutes."""
 OPTIONS = "on-no-data-accessible suspend-io;"
 ON_IO_ERROR = "call-local-io-error"
-"""DRBD 8.4 then calls the handler, and detaches the disk. The handler cannot read the state of DRBD 9."""
+"""DRBD 8.4 then calls the handler, and detaches the disk. The handler cannot read the state of DRBD 9.
+With `detach`, DRBD would serve a stale peer. So would `pass_on`, because an error of the metadata always detaches."""
 LOG_EXTENTS = 6433
-"""The most that the 32 KiB of the activity log in the metadata can hold. An extent is 4 MiB of the disk."""
+"""The most that the 32 KiB of the activity log in the metadata can hold. An extent is 4 MiB of the disk.
+That covers 25 GiB, for about 0.5 MiB of the kernel's memory. DRBD's default of 1237 covers 4.8 GiB. The hosts may differ."""
 DISK = f"resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M; al-extents {LOG_EXTENTS};"
 BUFFERS = 8000
 NET = f"protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers {BUFFERS};"

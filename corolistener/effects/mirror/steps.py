@@ -300,7 +300,10 @@ class Steps:
 
     async def verify(self, row: Mirror, offset: int) -> None:
         """Let DRBD compare one slice of both copies from `offset` on, and wait for the end. The hash is set on the live
-        connection, and the peer adopts it (mirroring.md#drbd)."""
+        connection, and the peer adopts it.
+
+        The hash is in no configuration, because DRBD refuses a peer with another hash. After a scrub, a rebooted peer is
+        refused once, and both daemons connect anew without the hash."""
         if is_drbd_9_loaded():
             raise mirror_error("only DRBD 8.4 is scrubbed")
         await self._await_verify(row)  # an earlier daemon may have begun a slice

@@ -1,4 +1,8 @@
-"""Makes, extends, reads and deletes the volumes of mirrors (mirroring.md#drbd). All methods raise EffectError and OSError."""
+"""Makes, extends, reads and deletes the volumes of mirrors. All methods raise EffectError and OSError.
+
+`mirror-NAME` is the raw disk. DRBD's metadata has its own volume, `mirror-NAME.meta`, so nothing moves when a mirror grows.
+Both have the mirror's id as a tag, and the serial is tagged last.
+"""
 
 import asyncio
 import contextlib
