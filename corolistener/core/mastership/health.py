@@ -6,6 +6,12 @@ The repairs continue for as long as this node stays master.
 
 Only a clear "down" from a trusted hook is a failure. The shipped hooks are trusted. Another hook is trusted once it has
 reported that its duty works. A check that hangs or fails proves nothing, and is only reported.
+
+A repair only starts a duty, and never stops it, so a wrong verdict costs nothing. It is an ordinary start: it needs the lease,
+and waits for former masters. The state of the duties travels in the heartbeats, so a takeover sends no additional message.
+
+A custom hook's `start` may return before the service runs. The service then has `timeout_s` to come up. After a failure it gets
+twice the time that it last needed, at least START_MS, and that doubles with each further failure, up to `timeout_s`.
 """
 
 from collections.abc import Iterator

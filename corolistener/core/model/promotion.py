@@ -1,7 +1,11 @@
-"""Decides whether a master's PostgreSQL server may become the primary (docs/reference/database.md, "Which server is promoted").
+"""Decides whether a master's PostgreSQL server may become the primary (docs/reference/service.md, "Which server is promoted").
 
 The rule needs the positions of all servers after the former primary has stopped. The database hook reads them and calls
 `decide_next_step`, because a round trip through the daemon would double the time of a promotion. The simulator does the same.
+
+A master whose own database is empty, foreign or diverged refuses, and hands over. If that is a returning node with the highest
+priority, the service is interrupted for some seconds. A standby that was off or without data for about 10 s before the failure
+cannot have confirmed a commit. A removed standby can, until it has stopped streaming and another one has caught up.
 """
 
 from collections.abc import Sequence

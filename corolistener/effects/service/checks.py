@@ -2,6 +2,9 @@
 
 A hook is polled. If the main process is known (a systemd unit, PostgreSQL), its end triggers the next check at once.
 The database's hook costs a tenth of a second of processor time, so it runs less often while the server greets new clients.
+
+A unit has failed if its main process ends, if it is no longer active, or if systemd has restarted it. The database has failed
+if its server ends, or does not answer a query within 2 s. A custom database hook reports a failure with any status but 0 and 2.
 """
 
 import asyncio

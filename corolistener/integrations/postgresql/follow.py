@@ -1,4 +1,8 @@
-"""The verbs `follow` and `rejoin`. Data is replaced only for a known reason, never just because it does not stream."""
+"""The verbs `follow` and `rejoin`. Data is replaced only for a known reason, never just because it does not stream.
+
+Known reasons are a history that has diverged, and WAL that the primary has removed. After any other failure the data stays, and
+the node cannot become master until an operator has mended the cause.
+"""
 
 from contextlib import suppress
 

@@ -1,6 +1,15 @@
 """The steps of `corolistener database setup` that concern PostgreSQL. Only the steps that are still needed are planned.
 
 All functions run as the owner of the data (`Directory.as_owner`), and raise Failure.
+
+| change | why |
+|---|---|
+| `manual` in start.conf | a server that starts with the machine could be a second primary |
+| `listen_addresses = '*'` | the cloud IP comes and goes |
+| `wal_log_hints`, `wal_keep_size` | otherwise each failover and each short absence costs a whole copy |
+| no replication slots | a slot fills the primary's disk while its standby is away |
+| a role, and lines in pg_hba.conf | for replication and pg_rewind, from the nodes and this node's networks |
+| a password file | each node derives the password from the cluster's key |
 """
 
 import base64

@@ -2,6 +2,10 @@
 
 A promotion copies the history file of the parent timeline, comments included, and appends one line. So a comment that we append
 to the parent's file becomes a part of the new history in one step, and reaches every standby with it.
+
+Timeline numbers do not order promotions: two servers can choose the same number, even at the same position. So the comment has
+a term from the cluster's epoch, and a random tag. A standby gets it before the first byte of the timeline, so a promotion need
+not wait for a commit of the ledger.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Plays docs/reference/database.md on three nodes with Debian's PostgreSQL."""
+"""Plays the database's sections of docs/reference/service.md on three nodes with Debian's PostgreSQL."""
 
 from pathlib import Path
 
@@ -16,16 +16,16 @@ from lab.typist import Typist
 def set_up(typist: Typist, cluster: Cluster) -> None:
     n1, *others = cluster.nodes
     sql(n1, "create table rows as select 1 n")
-    _, first, other = manual.steps("database", "Set it up")
+    _, first, other = manual.steps("service", "Set up the database")
     typist.type(first)
     typist.type(other)
     typist.type(other.command, on=others[1])
     streaming(cluster, n1)
-    typist.repeat(*manual.steps("database", "Watch it"))
+    typist.repeat(*manual.steps("service", "Watch the database"))
 
 
 def read_and_remove_kept_data(typist: Typist, node: Node) -> None:
-    listing, *start, remove = manual.steps("database", "Replaced data")
+    listing, *start, remove = manual.steps("service", "Replaced data")
     name = Path(debian.kept(node)[-1]).name
     example = remove.command.split()[-1]
     typist.words[example] = name
@@ -43,10 +43,10 @@ def go_on_with_one_server(typist: Typist, cluster: Cluster) -> None:
     debian.control(n3, "stop")
     n1.power_off()
     wait_for(lambda: (status(n2).get("database") or {}).get("overrulable"), "the promotion waits", LIMIT_S)
-    ask, force = manual.steps("database", "Which server is promoted")
+    ask, force = manual.steps("service", "Which server is promoted")
     typist.repeat(ask, code=1)
     typist.type(force)
-    typist.play("database", "What can be lost")
+    typist.play("service", "What can be lost")
     sql(n2, "insert into rows values (2)")
     assert count(n2) == "2"
 
@@ -60,8 +60,8 @@ def test_the_page(make_cluster: MakeCluster) -> None:
         cluster.start_daemons()
         settled(cluster, n1, limit=LIMIT_S)
         set_up(typist, cluster)
-        typist.play("database", "Copy a standby anew")
+        typist.play("service", "Copy a standby anew")
         streaming(cluster, n1)
         read_and_remove_kept_data(typist, n3)
-        typist.repeat(*manual.steps("database", "Watch it"))
+        typist.repeat(*manual.steps("service", "Watch the database"))
         go_on_with_one_server(typist, cluster)
