@@ -1,4 +1,8 @@
-"""Runs the programs in notify.d for each event, one at a time (docs/reference/client.md). The programs never delay the core."""
+"""Runs the programs in notify.d for each event, one at a time (docs/reference/client.md). The programs never delay the core.
+
+A new file needs no reload. Backup files are skipped, and files that other users can change are refused. A program cannot vote
+on a shutdown, or delay it.
+"""
 
 import asyncio
 import os

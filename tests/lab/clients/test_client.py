@@ -19,7 +19,9 @@ from lab.stories import CALM, FENCING, PATIENT, QUICK, noted, settled
 
 LIMIT_S = 90
 MANUAL = (CHECKOUT / "docs/reference/client.md").read_text()
-EXAMPLES = re.findall(r"```python\n([^`]*)```\n```text\n([^`]*)```", MANUAL)
+ON_THE_PAGE = re.findall(r"```python\n([^`]*)```\n```text\n([^`]*)```", MANUAL)
+PROGRAMS = [path.read_text() for path in sorted(CHECKOUT.glob("docs/examples/client_*.py"))]
+EXAMPLES = ON_THE_PAGE + [(code, re.findall(r'It prints:\n([^"]*)"""', code)[0]) for code in PROGRAMS]
 (DEVICE_EXAMPLE,) = [each for each in EXAMPLES if "quorum_device" in each[0]]
 KEEP = {"cluster": {"on_takeover": "keep"}}
 Connect = Callable[..., Client]
@@ -107,7 +109,7 @@ def a_disallowed_node_has_no_ports(disallowed: Node, member: Node) -> None:
 
 
 def test_the_examples_print_what_the_documents_show(calm: Cluster) -> None:
-    assert len(EXAMPLES) == MANUAL.count("```python")
+    assert len(ON_THE_PAGE) == MANUAL.count("```python")
     for code, shown in EXAMPLES:
         if (code, shown) != DEVICE_EXAMPLE:
             assert calm.node(1).run([sys.executable, "-c", code]).stdout == shown, code
