@@ -1,8 +1,15 @@
-"""Decides whether this node is fit to be master, and reports the result to the members (safety rule 17).
+"""Decides whether this node is fit to be master, and reports the result to the members.
+
+Safety rule 17, replace an unable master: A master that cannot do its work is replaced. Every daemon tests what a master needs,
+before it joins and then every 5 s. A node with a lasting problem is not eligible.
 
 A node is unable for one of three reasons: its machine lacks a directory, device or hook; the device of the cloud IP does not
 reach the network; or it gave up a duty that kept failing (core/mastership/health). The node becomes able again only after a
-much longer time than it took to become unable, so an unstable disk or cable causes only one failover."""
+much longer time than it took to become unable, so an unstable disk or cable causes only one failover.
+
+If every node is unable, the election prefers a node that only gave up a duty, then the current master, then the highest rank.
+The master reports a lost uplink only while it still hears the slaves, so that a short cut of a shared cable moves nothing.
+"""
 
 from dataclasses import replace
 

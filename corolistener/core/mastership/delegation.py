@@ -5,8 +5,12 @@ without the relocated lock, it starts the VMs of lost nodes with libvirt, whose 
 with a proof are left, the master passes them to the hook `relocate`. Each start becomes an operator request, which the master
 checks as usual.
 
-The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs
-(master.md#delegation).
+The hook's outcome affects no decision. The current master calls the hook repeatedly while the ledger has such VMs.
+
+Only the master's setting counts, so hook and planner never work at once. There is no fallback to the planner, which would use
+nodes that the manager has blocked. Drains, and VMs that crash too often, still use the planner. The first start of a VM wins,
+so the start order applies only among VMs of equal priority. If libvirt's start then fails, the chosen node starts the VM
+itself.
 """
 
 from corolistener.core.fencing import proofs

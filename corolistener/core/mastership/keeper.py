@@ -2,6 +2,10 @@
 
 The other nodes start the service `lease + grace` after they lost this node. The keeper is a separate process, so it meets this
 limit even if the daemon is dead or hangs. A working daemon releases the duties by itself, a little before the deadline.
+
+At the deadline, the keeper kills service and database, and runs `corolistener let-go`, which releases the cloud IP and the
+locks. A daemon that finds a deadline without the service lock repeats the stop, whatever the hook's `status` says. Without a
+lease, the watchdog is fed only when service and database are confirmed stopped.
 """
 
 from corolistener.core.mastership import service_limits

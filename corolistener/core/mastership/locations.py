@@ -3,6 +3,9 @@
 The master compares the committed ledger with what the manager has confirmed, and passes the differences to a hook. Nothing is
 stored or queued. After each start of the service, on any node, all VMs are passed again, because the manager may have started
 from an old copy of its database.
+
+The relocated lock is created before the service starts only with `placed` and without `relocate`. That order also stops
+VMmanager from loading its replica, which must not happen unless the operator has chosen it.
 """
 
 from corolistener.core.ledger import replication

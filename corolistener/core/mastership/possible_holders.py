@@ -4,6 +4,15 @@ A member reports whether it holds the service. Every listed node outside the vie
 been out for `lease + grace` while this node had a lease, because its keeper has then ended the service. That needs no memory of
 who was master. The members remember the possible holders only for the cases in which a timeout is not enough: a database, two
 nodes, and a node for which another member needs a proof.
+
+In such a case the node is *unattended*, and the master fences it like a lost node with VMs. Every missing node may have been
+master, unless the daemons that remember an earlier view are a quorum. A hook's `status` is no memory.
+
+A farewell counts only if this master has had its lease ever since. For a service with `killable = false`, only a fence agent's
+proof shortens the wait. A master that has started the service does not wait again, because any other master would wait for it.
+
+A quorum device may move its vote without a change of the ring. If the members that remember earlier primary views have no
+majority without the device, they assume that every absent node ran the service until then, and wait for lease and grace.
 """
 
 from corolistener.core.fencing import holds, proofs

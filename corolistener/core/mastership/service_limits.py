@@ -1,7 +1,12 @@
-"""Limits how long the service may keep running after this node has lost its lease or mastership (safety rule 4).
+"""Limits how long the service may keep running after this node has lost its lease or mastership.
 
-The other nodes start the service `lease + grace` after they lost contact with this node. So the service must be gone by then,
-even if an orderly stop takes longer.
+Safety rule 4, the service needs the lease: The service runs only under the lease, and is gone `grace_ms` after its end, even if
+an orderly stop takes longer. The other nodes start it only `lease + grace` after they lost this node.
+
+The last quarter of the grace, at most 500 ms, is reserved for the kill. `KillService` cancels all other actions in its lane,
+and is repeated until it succeeds. A broken node kills at once. A planned handover allows `timeout_s` for a clean stop, but only
+while the node has its lease and is not quarantined. With `killable = false`, the node announces `timeout_s`, and the others
+wait that long after the lease (safety rule 36).
 """
 
 from corolistener.core.ledger import replication

@@ -1,4 +1,4 @@
-"""Rules for ordering the node's addresses so that the cloud IP is not used as a source address (master.md#cloud-ip).
+"""Rules for ordering the node's addresses so that the cloud IP is not used as a source address.
 
 Linux takes the source address of an IPv4 connection from the matching subnet route. That source is the address for which the
 kernel created the route. If no such route matches, Linux uses the first address of the device. If a device has two addresses in
@@ -8,6 +8,10 @@ address unless promote_secondaries is set.
 So if the node has its own address in the cloud IP's subnet, the cloud IP is added as a secondary address. Otherwise the cloud
 IP is added as /32 (ALONE). If the node later gets its own address in that subnet, that address can then be primary. IPv6
 addresses have no such order. An IPv6 cloud IP is marked as deprecated, which also prevents its use as a source address.
+
+With `arp_ignore=2`, a /32 answers no ARP. The alternatives are worse: a later correction of the order would leave the node's
+address secondary meanwhile, a permanent /32 would break `ip addr del` with the configured mask, and scope `link` would hide the
+address from scripts.
 """
 
 from collections.abc import Mapping

@@ -3,6 +3,9 @@
 The file lists these items even if the node does not hold them now, because an unnecessary release is harmless and fast. The
 file is in the run directory, so it disappears at a reboot. That is safe, because a reboot releases everything. Reading the file
 requires no settings. A running daemon keeps the file locked, and removes it on a graceful leave.
+
+After a permanent exit of the daemon, `corolistener let-go` releases these items. An exit is permanent if its status is 2, 70 or
+78, if two processes in a row failed before they took over, or if the unit is stopped after a crash.
 """
 
 import fcntl
