@@ -2,6 +2,10 @@
 
 Each conversion step removes the attributes that it handles from the XML tree. Anything left in the tree is reported to the
 user, so nothing is dropped silently.
+
+Each <altname> becomes one more link, and knet sends by unicast. `expected_votes` is left out, because all votes of the nodelist
+are expected. Each fence <method> becomes one `[[fencing.agent]]` for each of its devices, with a common `group` if there are
+several. A method whose agent cuts no power is left out, because its success does not prove that the node is off.
 """
 
 import itertools

@@ -7,6 +7,20 @@
 
 Each query checks that it has not failed on a started host, that it shows at most one live master, and that a host which it
 shows as dead is off or was stopped. A thread queries all hosts in turn for as long as the pool exists.
+
+To try the stack by hand, give a settings file `[xapi] config`, `health_check` and `restart`, and `[fencing] watchdog = "off"`.
+With corosync and the daemon running, and an xhad.conf whose <StateFile> is a block device or a file of 260 KiB:
+
+    corolistener --config /srv/test/settings.toml xapi install --root /srv/test
+    cd /srv/test/corolistener
+    env -i PATH=/usr/bin:/bin ./ha_set_pool_state init     # on one host
+    env -i PATH=/usr/bin:/bin ./ha_start_daemon            # on all hosts at the same time
+    env -i PATH=/usr/bin:/bin ./ha_query_liveset
+
+No test has a real dom0. These stand in for it: a seccomp filter that answers ENOSYS for system calls newer than Linux 4.19; a
+check of the RPM's symbols against glibc 2.17; systemd 252 without the options that 219 lacks; Debian's rpm and corosync.
+Also untried: corosync beside xapi's own clustering; a state file on tapdisk, multipath, NFS or XOSTOR; a change of a real
+watchdog's timeout; more than three real hosts; a quorum device; a ring on IPv6. `scripts/bench xapi` measures a failover.
 """
 
 import contextlib

@@ -1,4 +1,8 @@
-"""`corolistener xapi corosync`: writes corosync.conf for the hosts of a pool. Every host gets the same bytes."""
+"""`corolistener xapi corosync`: writes corosync.conf for the hosts of a pool. Every host gets the same bytes.
+
+The nodes are numbered in the order of their addresses' texts. A cluster made by `init` and `join` works too, because hosts are
+matched to nodes by any ring address.
+"""
 
 import argparse
 from pathlib import Path

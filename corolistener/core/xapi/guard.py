@@ -1,7 +1,17 @@
-"""Makes the proofs true for a host whose VMs the daemon cannot suspend: it is reset instead (safety rules 32 and 33).
+"""Makes the proofs true for a host whose VMs the daemon cannot suspend: it is reset instead (safety rule 32).
 
-A host announces its watchdog only while it is *bound*: it then starves the watchdog without a lease. It binds itself before the
-announcement, and is free again only when the ledger has committed that it has no watchdog.
+Safety rule 33, a bound host: In xapi mode, a host announces its watchdog only while it is bound. A bound host starves its
+watchdog without a lease, even if its core is broken, and the watchdog never rests.
+
+- The host stores that it is bound, and arms the watchdog, before the announcement. The next process continues from that.
+- To get xapi's timeout, it announces the longer of the old and the new one. When that is committed, a feed with a lease sets
+  the device. The host then announces what it has read back.
+- It is free again when the ledger has committed that it has no watchdog, and no other announcement is on its way. So a disarm
+  needs a quorum. If xapi has ordered the disarm, the committed row must say so too.
+- An online host frees itself in the same way while the hosts that xapi has not stopped are no majority. Otherwise the clean
+  shutdown of a pool would reset its last hosts.
+- The pool state INVALID frees a host without a commit, because xapi has disabled HA. The host tells the members, and does not
+  become dead: a slave that has not yet read the state file would take the master's place.
 """
 
 from corolistener.core.ledger import replication, sync

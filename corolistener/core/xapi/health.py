@@ -1,4 +1,9 @@
-"""Checks xapi on an online host. A failed check restarts xapi; after XapiRestartAttempts, the host fences itself."""
+"""Checks xapi on an online host. A failed check restarts xapi; after XapiRestartAttempts, the host fences itself.
+
+The first check of a daemon process may fail. A check or restart that cannot be started, is killed, or exits with 126, 127 or
+137 does not count against xapi, and is tried again after the interval. One good check forgets the restarts, so a xapi that
+fails again and again never fences its host.
+"""
 
 from corolistener.core.model.xapi import HostStage
 from corolistener.core.protocol.actions import CheckXapi

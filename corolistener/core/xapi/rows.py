@@ -1,6 +1,33 @@
-"""The liveset and the master lock are rows of the ledger, one for each host (safety rules 32 and 34).
+"""The liveset and the master lock are rows of the ledger, one for each host.
+
+Safety rule 32, a dead host: A host is dead for xapi only by a committed proof about the whole host, because xapi restarts its
+VMs, which the daemon can neither see nor suspend.
+
+Safety rule 34, the master lock: At most one live host has xapi's master lock. The cluster's master grants a claim only if no
+other row of the generation has the lock. Only a proof or a new start of the holder frees it.
 
 The cluster's master writes them from the members' reports and from the proofs. It need not be xapi's master, nor be online.
+
+While a member uses a liveset, every absent host that is not dead needs a proof. That includes a host without a row, and a host
+that no daemon has seen since a cold start.
+
+| proof | what makes it true |
+|---|---|
+| `farewell` | The host reports that xapi has stopped it. A daemon whose stack is started ends without `Farewell`. |
+| `reboot` | The ledger has another boot id than the row. |
+| `watchdog` | Safety rule 33. |
+| `disk` | A bound host with fast timers stores that it never feeds again, and answers with its watchdog's timeout. |
+| `suspend` | Nothing: it is never accepted. |
+
+After the answer on the disk, the master waits for that timeout and `margin_ms`. Agents spare a disarmed host, a host that is
+missing at the enabling, and all hosts while no member has a started stack. A half that has won the disk's vote needs no further
+proof about a dead host. A host that finds itself dead fences itself, and is online again only by a new start.
+
+Like xhad, this assumes that xapi starts no VM after a boot before `ha_start_daemon` has succeeded, and that a host which xapi
+has stopped runs no VM that another host would restart. The run directory must last as long as the boot.
+
+A host answers TRUE to a claim when it has stored the committed row with that claim. It withdraws a claim that it has answered
+with FALSE, so that a late grant is void.
 """
 
 import json

@@ -1,4 +1,18 @@
-"""The start of a host: when it may form or join the liveset, when it is online, and why it fails (xapi.md, "Starting")."""
+"""The start of a host: when it may form or join the liveset, when it is online, and why it fails.
+
+| pool state | a liveset exists | excluded | outcome, or xapi's exit code |
+|---|---|---|---|
+| unreadable, damaged, or xhad's | | | 8 |
+| of another generation | | | 10 |
+| INVALID | | | 11 |
+| INIT | no | | forms when all hosts have started; else 12 after EnableJoinTimeout |
+| INIT | yes | | 11 |
+| ACTIVE | yes | | joins when every member shows it as live; else 13 after BootJoinTimeout |
+| ACTIVE | no | no, or all are | forms when all have started, or after BootJoinTimeout with a quorum; else 13 |
+| ACTIVE | no | yes | 18 after BootJoinTimeout |
+
+A host that joins loses its exclusion.
+"""
 
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter

@@ -1,4 +1,12 @@
-"""Lets local programs vote on a shutdown of this node. The rules are in docs/coming-from/cman.md, "Staged shutdown"."""
+"""Lets local programs vote on a shutdown of this node.
+
+As with corosync's own trackers, silence counts as no, an exit counts as yes, and a late voter is asked in the time that is
+left. A forced shutdown asks, but ignores the answers. Unlike with trackers, a refusal names the voter, a second vote does not
+count, a program that is no voter cannot veto, and the voters get SHUTDOWN_CANCELLED.
+
+If a tracker refuses, or leaving outlasts the timeout of `corosync-cfgtool -H`, corosync keeps running. systemd then restarts
+the daemon, and the node is a member again.
+"""
 
 import asyncio
 import contextlib

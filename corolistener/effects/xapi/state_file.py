@@ -1,6 +1,16 @@
-"""The state file: a header, one slot for each host, and a heartbeat disk if it fits (xapi.md, "The state file").
+"""The state file: a header, one slot for each host, and a heartbeat disk if it fits.
 
 Only `ha_set_pool_state` writes the header, and only a host writes its slot. So no late write of a daemon can undo INVALID.
+
+It is a block device or a regular file, used with O_DIRECT in cells of 4096 bytes with checksums. With N hosts:
+
+| cell | content |
+|---|---|
+| 0 | the text "corolistener xapi state file, format 1", the generation, the pool state and the hosts |
+| 1 to N | the slot of each host: a sequence number, `excluded`, `formed`, `master` as a hint, and whom the host sees |
+| N + 1 to 6N + 5 | a heartbeat disk with N slots. Cell 0 notes if it does not fit |
+
+INIT counts as ACTIVE once a slot says `formed`. xapi's 260 KiB on file storage hold 64 hosts, but a heartbeat disk only for 9.
 """
 
 import time

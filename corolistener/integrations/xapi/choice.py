@@ -1,6 +1,20 @@
 """Which cluster stack a pool uses, and whether an SR may be attached: xapi's rules and API errors as pure functions.
 
 Attached SRs decide before clusters, and clusters before the default. No result depends on the order of the input.
+
+Of several possible stacks, an installed one is preferred, then that of a cluster, the default, and the first by name. xapi
+itself takes the first alternative that the SR's driver lists.
+
+| error | parameters | when |
+|---|---|---|
+| UNKNOWN_CLUSTER_STACK | the name | the stack is no directory under the root, or its name has `/` or `..` |
+| CLUSTER_STACK_CONSTRAINT | the SR or cluster, its stacks | another stack was asked for |
+| INCOMPATIBLE_STATEFILE_SR | the required SR types | a heartbeat SR's type is not in `ha_supported_srs` |
+| INCOMPATIBLE_CLUSTER_STACK_ACTIVE | the required stacks | the SR needs another stack than the one with which HA is on |
+| CONFLICTING_CLUSTER_STACKS | the SRs or clusters | no stack suits all of them |
+| UNKNOWN_SR_TYPE, UNKNOWN_SR | the SR, and its type | the description of the pool lacks it |
+
+The last two rows are not errors of xapi's API. For INCOMPATIBLE_STATEFILE_SR, xapi itself reports the type of the given SR.
 """
 
 from collections.abc import Collection, Iterable, Mapping

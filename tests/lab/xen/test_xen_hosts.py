@@ -2,6 +2,17 @@
 
 Everything is slow under two hypervisors, so there is one story, and its timers are long. `pytest -s` shows each step that has
 passed. The daemons' logs go to the hosts' consoles, because a command in dom0 costs seconds.
+
+The hosts have Xen 4.17.5, Linux 6.1 and libvirt 9.0. `scripts/test all hosts -s -k xen_hosts` takes up to 25 minutes, and needs
+two idle processors: with one, the source's dom0 starves during the migration, and is reset.
+
+Not tried on Xen:
+- real hardware, the default timers, other releases of Xen or libvirt, and virtxend;
+- systemd in dom0, and Debian's block hotplug script;
+- HVM and PVH guests, several guests, network cards, image files, and `activation = "lvm"`;
+- the target's wait for the source's report, which only the simulator has played;
+- a migration that fails or is interrupted, a guest that crashes, a failed storage, and a restart of libvirtd;
+- a lock manager (virtlockd, sanlock), and a cluster that mixes Xen and QEMU.
 """
 
 import re
