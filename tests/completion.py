@@ -1,4 +1,4 @@
-"""Writes the table of conf/bash-completion/corolistener from the parsers of the command line: scripts/completion."""
+"""Generates the table of conf/bash-completion/corolistener from the parsers of the command line."""
 
 import argparse
 import re
@@ -70,7 +70,3 @@ def rendered() -> str:
     table["fence 1"] += " agent"
     lines = "".join(f"        '{place}') offered='{words}' ;;\n" for place, words in table.items())
     return TABLE.sub(lines, FILE.read_text())
-
-
-if __name__ == "__main__":
-    FILE.write_text(rendered())

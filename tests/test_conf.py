@@ -10,7 +10,6 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import completion
 import pytest
 from lab.cluster import TUNED, cannot
 
@@ -61,10 +60,6 @@ def test_every_verb_and_action_is_completed() -> None:
     assert set(hooks.ACTIONS) <= completed("hooks", "")
     assert set(vm.ACTIONS) <= completed("vm", "")
     assert completed("st") == {"status"}
-
-
-def test_the_completion_is_current():
-    assert completion.FILE.read_text() == completion.rendered(), "run scripts/completion"
 
 
 @pytest.mark.parametrize("words", [("status",), ("vm", "migrate"), ("fence", "agent", "add")])

@@ -82,11 +82,6 @@ def test_comments_name_rules_that_exist() -> None:
     assert [name for name, _ in found(r"safety\.md, rule")] == [], "write: safety rule 4"
 
 
-def test_the_list_of_rules_has_each_rule_once() -> None:
-    listed = re.findall(r"(?m)^\| (\d+) \|", manual.text_of("rules"))
-    assert listed == sorted(manual.rules(), key=int)
-
-
 def test_messages_and_manual_pages_name_paths_of_pages_that_exist() -> None:
     texts = sources() | {str(path): path.read_text(encoding="utf-8") for path in TOP.glob("docs/man/*")}
     texts.pop("tests/test_site.py")  # it makes pages of its own

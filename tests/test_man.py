@@ -18,13 +18,14 @@ MAN = Path(__file__).parents[1] / "docs/man"
 
 def plain(page: str) -> str:
     """Return the page's source without formatting commands."""
-    return re.sub(r"\\f.|\"|\\", "", (MAN / page).read_text())
+    return re.sub(r"\\f.|\\[%&]|\"|\\", "", (MAN / page).read_text())
 
 
 def test_every_verb_action_and_option_is_described() -> None:
     page = plain("corolistener.8")
-    for verb in set(verbs.VERBS) - {"config", "hooks", "node", "settings", "vm"}:
-        assert re.search(rf"^\.BR? {verb}\b", page, re.M), verb
+    synopses = dict(re.findall(r"(?m)^\.TP\n([a-z][a-z -]*?)( [-A-Z.[].*| \S+\|.*|)\n\.RS$", page))
+    for verb in verbs.VERBS:
+        assert verb in synopses
     for verb, actions in (
         ("config", config.ACTIONS),
         ("node", node.ACTIONS),
@@ -34,36 +35,12 @@ def test_every_verb_action_and_option_is_described() -> None:
         ("fence agent", agents.ACTIONS),
     ):
         for action in actions:
-            assert re.search(rf"^\.BR {verb} {action}\b", page, re.M), action
-    for option in (
-        "--list",
-        "--json",
-        "--config",
-        "--version",
-        "--help",
-        "--from",
-        "--token",
-        "--token-file",
-        "--force",
-        "--id",
-        "--address",
-        "--cloud-ip",
-        "--device",
-        "--unit",
-        "--hook",
-        "--timers",
-        "--vms",
-        "--shared-storage",
-        "--yes",
-        "--remove",
-        "--forget",
-    ):
-        assert option in page
-    for option in ("--id", "--name", "--priority", "--replication", "--confirm", "--test", "--directory", "--reason"):
-        assert option in page
-    for option in ("--test", "--on", "--to", "--order", "--together", "--apart", "--nodes", "--manage", "--lose", "--dry-run"):
-        assert option in page
-    for option in ("--no-wait", "--timeout", "--redact", "--no-redact"):
+            assert f"{verb} {action}" in synopses
+    assert synopses["vm stop"] == " NAME [--force] [--cancel] [--wait] [--no-wait] [--timeout S]"
+    for verb in (*verbs.VERBS, verbs.AGENT):
+        for option in verbs.parser_of(verb).option_strings():
+            assert option in page
+    for option in verbs.parser().option_strings():
         assert option in page
 
 

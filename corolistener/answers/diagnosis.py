@@ -19,7 +19,7 @@ class Answers(Status):
 class Problem(TypedDict):
     """Something that is wrong, or worth knowing."""
 
-    code: Annotated[str, "What is wrong. docs/reference/troubleshooting.md explains each code."]
+    code: Annotated[str, "What is wrong. docs/reference/problems.md explains each code."]
     level: Annotated[str, "error, warning or note. It follows from the code."]
     subject: Annotated[str, "The name of the node, VM, storage, duty or setting; `cluster` for the whole cluster."]
     node: Annotated[int | None, "Id of the node that has the problem. Null if it is not about one node."]

@@ -1,4 +1,4 @@
-"""Which problem follows from which, and the order in which a person reads them (diagnosis.md#causes)."""
+"""Which problem follows from which, and the order in which a person reads them."""
 
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet

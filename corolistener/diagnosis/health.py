@@ -21,14 +21,24 @@ def _duty_fault(duty: Duty, answers: Answers, names: Names, remedy: str) -> Faul
     return Fault(f"the {subject} {health_text.describe_duty(duty, answers, names.by_id)}", remedy, answers["master"], subject)
 
 
-@rule("state-disk-failed", ERROR)
+@rule(
+    "state-disk-failed",
+    ERROR,
+    meaning="A member cannot write to its state directory.",
+    remedy="See [state disks](docs/reference/troubleshooting.md#a-state-disk-is-full-or-read-only).",
+)
 def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["state_disks"]:
         text = f"{names(each['node'])} cannot write to its state directory: {each['why']}"
         yield Fault(text, "free up space there, or repair the file system", each["node"])
 
 
-@rule("storage-failed", ERROR)
+@rule(
+    "storage-failed",
+    ERROR,
+    meaning="A shared storage has failed on a member.",
+    remedy="See [storage](docs/reference/troubleshooting.md#a-storage-has-failed).",
+)
 def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     """If no member reaches a storage, the node with the most VMs on it stands for all."""
     failures = answers["health"]["storages"]
@@ -44,7 +54,12 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, "repair the server, and the VMs continue", each["node"], each["storage"], kind)
 
 
-@rule("device-failed", ERROR)
+@rule(
+    "device-failed",
+    ERROR,
+    meaning="A disk or port of one VM has failed.",
+    remedy="See [storage](docs/reference/troubleshooting.md#a-storage-has-failed).",
+)
 def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["devices"]:
         if each["device"].startswith(f"{mirrors.DIRECTORY}/") and answers.get("mirrors"):
@@ -53,7 +68,12 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(health_text.describe_failed_device(each, names.by_id), remedy, each["node"], each["vm"])
 
 
-@rule("vms-cut-off", ERROR)
+@rule(
+    "vms-cut-off",
+    ERROR,
+    meaning="A bridge that VMs use has lost its uplink, or lacks its card.",
+    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+)
 def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
@@ -65,7 +85,13 @@ def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, f"repair the uplink; if that takes long, {move}", each["node"], each["device"])
 
 
-@rule("heartbeat-disk-lost", ERROR, local=True)
+@rule(
+    "heartbeat-disk-lost",
+    ERROR,
+    meaning="This node cannot use the heartbeat disk.",
+    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    local=True,
+)
 def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
         if "disk_error" in node:
@@ -75,14 +101,24 @@ def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
             )
 
 
-@rule("duty-failed", ERROR)
+@rule(
+    "duty-failed",
+    ERROR,
+    meaning="The cloud IP, the database or the service does not work.",
+    remedy="See [no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+)
 def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
         if _has_duty_failed(duty, answers):
             yield _duty_fault(duty, answers, names, "remove the cause, then run `corolistener service clear`")
 
 
-@rule("duty-waits", ERROR)
+@rule(
+    "duty-waits",
+    ERROR,
+    meaning="A former master may still run the service.",
+    remedy="See [no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+)
 def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
     """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
     waiting = [health_text.duty_name(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
@@ -92,7 +128,12 @@ def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "if that lasts, see `corolistener why master`", subject=topic)
 
 
-@rule("duty-doubtful", WARNING)
+@rule(
+    "duty-doubtful",
+    WARNING,
+    meaning="A duty of the master is not watched, or has failed lately.",
+    remedy="See [watching](docs/reference/service.md#watching).",
+)
 def _duty_doubtful(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
         well = duty["state"] in ("ok", "starting") and not (duty["failures"] or duty["why"])
@@ -100,25 +141,35 @@ def _duty_doubtful(answers: Answers, names: Names) -> Iterator[Fault]:
             yield _duty_fault(duty, answers, names, "see `corolistener why master`")
 
 
-@rule("watching-paused", WARNING)
+@rule("watching-paused", WARNING, meaning="Service and database are not repaired.", remedy="`corolistener service resume`")
 def _watching_paused(answers: Answers, names: Names) -> Iterator[Fault]:
     if by := answers["health"]["paused_by"]:
         yield Fault(f"the watching is paused by {by}: nothing is repaired", "`corolistener service resume` ends the pause")
 
 
-@rule("replication-broken", WARNING)
+@rule(
+    "replication-broken",
+    WARNING,
+    meaning="A standby does not stream, or commits hang.",
+    remedy="See `corolistener database status`, and [the database](docs/reference/database.md).",
+)
 def _replication_broken(answers: Answers, names: Names) -> Iterator[Fault]:
     for warning in answers["database"]["warnings"] if answers["database"] else ():
         yield Fault(warning, "see `corolistener database status`", subject="replication")
 
 
-@rule("storage-full", WARNING)
+@rule(
+    "storage-full",
+    WARNING,
+    meaning="A share has less than 5 % and less than 100 GiB free.",
+    remedy="Make room. Paused guests go on by themselves.",
+)
 def _storage_full(answers: Answers, names: Names) -> Iterator[Fault]:
     for storage in answers["health"]["full"]:
         yield Fault(f"{storage} is nearly full: without room, guests are paused", "make room on it", subject=storage)
 
 
-@rule("storage-slow", WARNING)
+@rule("storage-slow", WARNING, meaning="A storage answers slowly.", remedy="Look for the load, such as a backup.")
 def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["slow"]:
         text = f"{each['storage']} on {names(each['node'])} is slow: no VM is moved for that"
@@ -126,7 +177,12 @@ def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "look for the load, such as a backup", each["node"], each["storage"], kind)
 
 
-@rule("uplink-down", WARNING)
+@rule(
+    "uplink-down",
+    WARNING,
+    meaning="A bridge has lost its uplink or lacks its card, and no VM uses it there.",
+    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+)
 def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if not each["count"]:
@@ -134,7 +190,12 @@ def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, "repair the uplink", each["node"], each["device"])
 
 
-@rule("ring-link-down", WARNING)
+@rule(
+    "ring-link-down",
+    WARNING,
+    meaning="One of several links between two nodes is down.",
+    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+)
 def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["links"]:
         pair = names.join((each["node"], each["other"]))
@@ -143,7 +204,12 @@ def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
         )
 
 
-@rule("heartbeat-missing", WARNING)
+@rule(
+    "heartbeat-missing",
+    WARNING,
+    meaning="A member's heartbeat on the disk does not move.",
+    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+)
 def _heartbeat_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
         if node["member"] and "disk_error" not in node and node.get("disk") in ("still", "no-path", "unreadable"):

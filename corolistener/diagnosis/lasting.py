@@ -1,4 +1,4 @@
-"""Decides which problems have lasted long enough for a notification (diagnosis.md#notifications). Pure."""
+"""Decides which problems have lasted long enough for a notification. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

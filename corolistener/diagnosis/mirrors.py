@@ -78,7 +78,13 @@ def are_reports_awaited(answers: Answers) -> bool:
     return any(each.copy["awaited"] for each in _host_views(answers))
 
 
-@rule("mirror-frozen", ERROR, local=True)
+@rule(
+    "mirror-frozen",
+    ERROR,
+    meaning="Guests wait, because DRBD holds their writes back.",
+    remedy="See [mirrors](docs/guide/troubleshooting.md#a-mirror-has-a-problem).",
+    local=True,
+)
 def _mirror_frozen(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: it.copy["frozen"]):
         why, remedy = _freeze_cause_and_remedy(answers, found[0], names)
@@ -138,7 +144,12 @@ def _host_reset_advice(copy: MirrorCopy, names: Names) -> str:
     return f"if that lasts, migrate the other VMs off {names(copy['node'])}, and reset it; no acknowledged write is lost"
 
 
-@rule("mirror-unusable", ERROR)
+@rule(
+    "mirror-unusable",
+    ERROR,
+    meaning="No member has a copy on which a VM could start.",
+    remedy="Bring back the host that the line names. See [mirrors](docs/guide/troubleshooting.md#a-mirror-has-a-problem).",
+)
 def _mirror_unusable(answers: Answers, names: Names) -> Iterator[Fault]:
     """The problem belongs to the host that has, or may have, the newest data. A host without a daemon may be using it."""
     daemonless = {each["id"] for each in answers["nodes"] if each["status"] == "joined" and not each["member"]}
@@ -207,7 +218,12 @@ def _needs_recovery(answers: Answers, seen: Seen) -> bool:
     return is_absent and seen.other["state"] == "unconfirmed" and _is_whole(seen.other)
 
 
-@rule("mirror-disk-failed", ERROR)
+@rule(
+    "mirror-disk-failed",
+    ERROR,
+    meaning="DRBD has detached a host's disk of a mirror, or the disk of a disconnected copy cannot be read.",
+    remedy="Mend the disk, then `corolistener mirror repair NAME`.",
+)
 def _mirror_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "failed"):
         how = "it fails its reads, or does not answer" if found[0].copy["failing"] else "DRBD has detached it"
@@ -224,7 +240,12 @@ def _mirror_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, remedy, node)
 
 
-@rule("mirror-unreadable", ERROR)
+@rule(
+    "mirror-unreadable",
+    ERROR,
+    meaning="A copy is not rebuilt, because its source has bad sectors.",
+    remedy="See [bad sectors](docs/reference/mirror-upkeep.md#the-only-current-copy-has-a-bad-sector).",
+)
 def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: bool(it.copy["unreadable"])):
         first = found[0]
@@ -234,7 +255,12 @@ def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{text}: {mirror_text.format_sectors(mirror_text.unreadable_runs(first.copy))}", remedy, node)
 
 
-@rule("mirror-disk-slow", WARNING)
+@rule(
+    "mirror-disk-slow",
+    WARNING,
+    meaning="The writes to a copy take half a second or more.",
+    remedy="Replace the disk. Meanwhile, [take the copy offline](docs/reference/mirror-upkeep.md#a-disk-is-slow).",
+)
 def _mirror_disk_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: bool(it.copy["write_ms"])):
         slowest = max(found, key=lambda each: each.copy["write_ms"])
@@ -276,14 +302,24 @@ def _equalising_advice(found: list[Seen], names: Names) -> str:
     return f"{examine}; if it is sound, {resync} overwrite the differences on {names(node)}{_other_mirrors_hint(found)}"
 
 
-@rule("mirror-differs-widely", WARNING)
+@rule(
+    "mirror-differs-widely",
+    WARNING,
+    meaning="A scrub has found that the copies differ in over 1 % of a mirror.",
+    remedy="Check the disks and the guest's data; see [Scrub](docs/reference/mirror-upkeep.md#scrub).",
+)
 def _mirror_differs_widely(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: _has_differing_blocks(it) and differs_widely(it.mirror)):
         text = f"{_differences_text(found)}, which is over {HARMLESS_PERCENT} %: a disk may have changed data"
         yield Fault(f"{text}; `journalctl -k` has the sectors", _equalising_advice(found, names), node)
 
 
-@rule("mirror-differs", NOTE)
+@rule(
+    "mirror-differs",
+    NOTE,
+    meaning="A scrub has found blocks in which the copies differ, as a guest's swap leaves them.",
+    remedy="Nothing, unless the guest finds [damaged data](docs/reference/mirror-upkeep.md#scrub).",
+)
 def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
     """This code also appears beside `mirror-differs-widely`, because programs know it for any difference."""
     for node, found in _matching_by_host(answers, _has_differing_blocks):
@@ -293,7 +329,12 @@ def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(_differences_text(found), remedy, node)
 
 
-@rule("mirror-apart", WARNING)
+@rule(
+    "mirror-apart",
+    WARNING,
+    meaning="Both hosts are members, but their copies are not connected.",
+    remedy="See [mirrors](docs/guide/troubleshooting.md#a-mirror-has-a-problem).",
+)
 def _mirror_apart(answers: Answers, names: Names) -> Iterator[Fault]:
     pairs = defaultdict[tuple[int, ...], list[Seen]](list)
     for each in filter(_are_copies_disconnected, _host_views(answers)):
@@ -348,7 +389,13 @@ def _split_brain_advice(seen: Seen, names: Names) -> str:
     return split
 
 
-@rule("mirror-kept-apart", WARNING)
+@rule(
+    "mirror-kept-apart",
+    WARNING,
+    meaning="A copy is offline, or its resyncs keep breaking.",
+    remedy="Mend the [link](docs/reference/mirror-upkeep.md#the-resyncs-keep-breaking) or the disk, then "
+    "`corolistener mirror repair NAME`.",
+)
 def _mirror_kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, _is_kept_apart):
         first = max(found, key=lambda each: each.copy["apart"] == "breaking")
@@ -366,7 +413,12 @@ def _mirror_kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
         )
 
 
-@rule("mirror-behind", WARNING)
+@rule(
+    "mirror-behind",
+    WARNING,
+    meaning="A copy lacks writes, so its VM cannot fail over.",
+    remedy="Bring its host back, and wait for the resync.",
+)
 def _mirror_behind(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "behind" and not _is_kept_apart(it)):
         text = f"{_copies_are_phrase(found, names)} behind"
@@ -384,7 +436,12 @@ def _mirror_behind(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, remedy, node, kind=kind, hosts=tuple(sources))
 
 
-@rule("mirror-missing", WARNING)
+@rule(
+    "mirror-missing",
+    WARNING,
+    meaning="A member lacks its volume, or reports no mirrors.",
+    remedy="If no resync begins, run `corolistener check` there.",
+)
 def _mirror_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     members = _member_ids(answers)
 
@@ -405,7 +462,12 @@ def _mirror_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{_copies_are_phrase(found, names)} missing: {why}", remedy, node)
 
 
-@rule("mirror-kept", WARNING)
+@rule(
+    "mirror-kept",
+    WARNING,
+    meaning="A copy from before `recover --without` may have newer data.",
+    remedy="See [mirrors](docs/guide/troubleshooting.md#a-mirror-has-a-problem).",
+)
 def _mirror_kept(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: it.copy["state"] == "kept"):
         text = f"{_copies_are_phrase(found, names)} kept from before a recovery: that data may be newer, so nothing is mirrored"
@@ -417,7 +479,12 @@ def _mirror_kept(answers: Answers, names: Names) -> Iterator[Fault]:
         )
 
 
-@rule("mirror-host-removed", WARNING)
+@rule(
+    "mirror-host-removed",
+    WARNING,
+    meaning="A host of a mirror was removed, and has no successor.",
+    remedy="Join a host that has room in its `mirror_group`.",
+)
 def _mirror_host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A successor needs the other copy. Without it, `mirror-unusable` has the remedy."""
     if found := [each for each in _host_views(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
@@ -427,7 +494,12 @@ def _mirror_host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, f"join a host whose [vms] mirror_group has {needed}, and it gets the data by itself")
 
 
-@rule("mirror-step-failed", WARNING)
+@rule(
+    "mirror-step-failed",
+    WARNING,
+    meaning="DRBD or LVM refuses a step.",
+    remedy="Remove the cause that the line names. The daemon tries again.",
+)
 def _mirror_step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A failure of `close` only refuses a removal."""
     for node, found in _matching_by_host(
@@ -458,14 +530,24 @@ def creation_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "give the volume groups disks with the same LOG-SEC in `lsblk -t`")
 
 
-@rule("mirror-group-unfit", WARNING)
+@rule(
+    "mirror-group-unfit",
+    WARNING,
+    meaning="The first mirror could not be made: a volume group is full or unusable, or the hosts differ in sector size.",
+    remedy="Add a disk with `vgextend`, or use disks with the same `LOG-SEC` in `lsblk -t`.",
+)
 def _mirror_group_unfit(answers: Answers, names: Names) -> Iterator[Fault]:
     """Report only before the first mirror. Later, a full group may be intended, and other rules report the copies."""
     if not answers.get("mirrors"):
         yield from creation_obstacles(answers, names)
 
 
-@rule("mirror-old-member", WARNING)
+@rule(
+    "mirror-old-member",
+    WARNING,
+    meaning="A member's release knows no mirrors. As master, it would leave writes frozen.",
+    remedy="Upgrade it.",
+)
 def _mirror_old_member(answers: Answers, names: Names) -> Iterator[Fault]:
     """Report a member that knows no mirrors. Only a daemon up to 0.7.0 can have such a member."""
     if answers.get("mirrors") and answers["level"] is not None and answers["level"] < FIRST_LEVEL_WITH_MIRRORS:
@@ -474,7 +556,12 @@ def _mirror_old_member(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, f"upgrade corolistener on {old}")
 
 
-@rule("mirror-unfinished", NOTE)
+@rule(
+    "mirror-unfinished",
+    NOTE,
+    meaning="`mirror create` still runs, or was interrupted.",
+    remedy="Wait, repeat it, or run `corolistener mirror remove NAME`.",
+)
 def _mirror_unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
     """The daemons do not know whether the command still runs."""
     for node, found in _matching_by_host(answers, lambda it: it.copy["node"] == it.mirror["owner"], ("creating", "filling")):

@@ -19,7 +19,13 @@ def _unproven_debts(answers: Answers) -> list[Debt]:
     return [debt for debt in answers["owed"] if debt["proof"] is None and debt["node"] not in held]
 
 
-@rule("reset-coming", ERROR, local=True)
+@rule(
+    "reset-coming",
+    ERROR,
+    meaning="This node has stopped feeding its watchdog.",
+    remedy="Bring its network back, or wait for its boot.",
+    local=True,
+)
 def _reset_coming(answers: Answers, names: Names) -> Iterator[Fault]:
     if "reset_ms" not in answers or "xapi" in answers:
         return
@@ -33,7 +39,13 @@ def _reset_coming(answers: Answers, names: Names) -> Iterator[Fault]:
     yield Fault(f"{names(node)} {when}: {why}", remedy, node)
 
 
-@rule("node-isolated", ERROR, local=True)
+@rule(
+    "node-isolated",
+    ERROR,
+    meaning="This node has halted its VMs, and blocks their storage.",
+    remedy="Bring its network back; see [the switch](docs/guide/troubleshooting.md#the-switch-is-away).",
+    local=True,
+)
 def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
     if "isolation" in answers and answers["isolation"]["state"] in ("isolating", "isolated"):
         node = answers["node"]["id"]
@@ -41,7 +53,15 @@ def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "bring the network back, and the VMs continue; do not stop the daemon", node)
 
 
-@rule("node-too-old", ERROR, local=True)
+@rule(
+    "node-too-old",
+    ERROR,
+    meaning="A node's daemon is from before 0.7.0, and "
+    "[the members ignore it](docs/internals/lease.md#rule-57-a-daemon-that-is-too-old).",
+    remedy="Install 0.7.0 there, and then this release. Do not stop the old daemon: with a watchdog, it waits for the "
+    "members until systemd kills it, and the host is reset.",
+    local=True,
+)
 def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:
     """Name each daemon that is refused.
 
@@ -64,7 +84,13 @@ def _daemonless_nodes(answers: Answers, besides: int) -> list[int]:
     return [each["id"] for each in others if each.get("held") or each["status"] == "joined"]
 
 
-@rule("proof-missing", ERROR)
+@rule(
+    "proof-missing",
+    ERROR,
+    meaning="VMs wait for a proof that a lost node is off.",
+    remedy="Wait for the agent or the timeout, or "
+    "[give the proof](docs/guide/troubleshooting.md#a-lost-node-is-not-proven-off).",
+)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven_debts(answers):
         node, details = debt["node"], [f"{vm_text.format_count(debt['vms'])} waiting"]
@@ -86,7 +112,12 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 
-@rule("drill-failed", ERROR)
+@rule(
+    "drill-failed",
+    ERROR,
+    meaning="A node's watchdog, fence agent or locks have failed a [drill](docs/guide/fencing.md#the-drill).",
+    remedy="Repair that, and repeat the drill.",
+)
 def _drill_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["drills"]:
         if not each["passed"]:
@@ -97,7 +128,13 @@ def _drill_failed(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, remedy, each["node"], each["means"])
 
 
-@rule("cannot-be-master", ERROR)
+@rule(
+    "cannot-be-master",
+    ERROR,
+    meaning="A member lacks something that a master needs.",
+    remedy="Repair what the line names; see "
+    "[no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+)
 def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
         if "cannot-serve" in node["why"]:
@@ -105,7 +142,12 @@ def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, "repair that, and it is eligible again within 30 s", node["id"])
 
 
-@rule("node-absent", WARNING)
+@rule(
+    "node-absent",
+    WARNING,
+    meaning="A node of the nodelist is no member.",
+    remedy="See [the node](docs/reference/troubleshooting.md#a-node-does-not-come-back).",
+)
 def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     unproven = {debt["node"] for debt in _unproven_debts(answers)}
     for node in answers["nodes"]:
@@ -123,7 +165,12 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, f"{remedy}; see `corolistener why node {names.as_argument(node['id'])}`", node["id"])
 
 
-@rule("node-disallowed", WARNING)
+@rule(
+    "node-disallowed",
+    WARNING,
+    meaning="A node has returned, and is not readmitted yet.",
+    remedy="See [the node](docs/reference/troubleshooting.md#a-node-does-not-come-back).",
+)
 def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
     awaits = answers["info"]["awaits"] if "info" in answers else {}
     for node in answers["nodes"]:
@@ -132,7 +179,12 @@ def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(f"{names(node['id'])} is disallowed: {render.WHY['disallowed']}", remedy, node["id"])
 
 
-@rule("node-takes-no-vms", WARNING)
+@rule(
+    "node-takes-no-vms",
+    WARNING,
+    meaning="A member's libvirt is down or hangs, or the member lacks its required watchdog or the heartbeat disk.",
+    remedy="Repair what the line names.",
+)
 def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if each["why"] in (Closed.HYPERVISOR_SILENT, Closed.NO_WATCHDOG, Closed.DISK_LOST):
@@ -143,7 +195,7 @@ def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(text, remedy, each["id"], kind=each["why"])
 
 
-@rule("node-without-vote", WARNING)
+@rule("node-without-vote", WARNING, meaning="A member has no vote.", remedy="`corolistener votes 1 --node NODE`")
 def _node_without_vote(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["info"]["voteless"] if "info" in answers else ():
         yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.as_argument(node)}` gives it one", node)
@@ -160,7 +212,7 @@ def _describe_vms_left(answers: Answers, carrier: Carrier) -> str:
     return f"{vm_text.format_count(carrier['vms'] + left['count'])} there, {left['count']} of them unmanaged"
 
 
-@rule("maintenance", NOTE)
+@rule("maintenance", NOTE, meaning="A node gets no VMs.", remedy="`corolistener maintenance NODE off`")
 def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if (maintenance := each["maintenance"]) is None:

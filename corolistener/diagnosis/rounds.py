@@ -1,4 +1,4 @@
-"""Decides when a node checks itself, and which findings it reports (diagnosis.md#self-check). Pure."""
+"""Decides when a node checks itself, and which findings it reports. Pure."""
 
 from corolistener.core.model.findings import AGENT, Findings
 from corolistener.wire.control.self_check import CheckReport

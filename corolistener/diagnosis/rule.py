@@ -47,22 +47,27 @@ Look = Callable[[Answers, Names], Iterable[Fault]]
 
 
 class Rule(NamedTuple):
-    """`local`: True if the rule is about the node that answers, so that its result is current without a quorum too."""
+    """`local`: True if the rule is about the node that answers, so that its result is current without a quorum too.
+
+    `meaning` and `remedy` are the rule's row in docs/reference/problems.md, in Markdown. A link has its path in the checkout.
+    """
 
     level: str
     look: Look
     local: bool
+    meaning: str
+    remedy: str
 
 
 RULES: dict[str, Rule] = {}
 """The rules by their codes. Within a level, JSON and `check` list the problems in this order."""
 
 
-def rule(code: str, level: str, local: bool = False) -> Callable[[Look], Look]:
+def rule(code: str, level: str, *, meaning: str, remedy: str, local: bool = False) -> Callable[[Look], Look]:
     """Register a rule. A code is never renamed or removed."""
 
     def register(look: Look) -> Look:
-        RULES[code] = Rule(level, look, local)
+        RULES[code] = Rule(level, look, local, meaning, remedy)
         return look
 
     return register

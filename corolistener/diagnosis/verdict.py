@@ -1,4 +1,4 @@
-"""The state of the cluster in one line, with which `status`, `top` and the web page begin (diagnosis.md#the-verdict)."""
+"""The state of the cluster in one line, with which `status`, `top` and the web page begin."""
 
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -102,19 +102,36 @@ def _fault_kind(group: Notable) -> str:
     return group["kind"]
 
 
-@rule("vms-down", ERROR)
+@rule(
+    "vms-down",
+    ERROR,
+    meaning="VMs should run, and no node starts them.",
+    remedy="See [VMs](docs/guide/troubleshooting.md#a-vm-does-not-start). "
+    "If the line says `a keeper could not check`, the held host's system disk may be failing, or the master's keeper was "
+    "silent.",
+)
 def _vms_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-down"):
         yield _group_fault(group, names, "down")
 
 
-@rule("vms-held-up", WARNING)
+@rule(
+    "vms-held-up",
+    WARNING,
+    meaning="A start has failed, or waits for a lock, a volume or a commit.",
+    remedy="See [VMs](docs/guide/troubleshooting.md#a-vm-does-not-start).",
+)
 def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-held-up"):
         yield _group_fault(group, names, "slow to start")
 
 
-@rule("vms-suspended", WARNING)
+@rule(
+    "vms-suspended",
+    WARNING,
+    meaning="VMs are suspended, and not by their users.",
+    remedy="See [VMs](docs/guide/troubleshooting.md#a-vm-does-not-start).",
+)
 def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
     disallowed = {node["id"] for node in answers["nodes"] if "disallowed" in node["why"]}
     for group in _groups_with_problem(answers, "vms-suspended"):
@@ -124,31 +141,53 @@ def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
         yield _group_fault(group, names, "suspended", why)
 
 
-@rule("vms-in-doubt", WARNING)
+@rule(
+    "vms-in-doubt",
+    WARNING,
+    meaning="The state of VMs is unknown.",
+    remedy="See [VMs](docs/guide/troubleshooting.md#a-vm-does-not-start).",
+)
 def _vms_in_doubt(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-in-doubt"):
         yield _group_fault(group, names, "in doubt", vm_text.IN_DOUBT)
 
 
-@rule("vms-troubled", WARNING)
+@rule(
+    "vms-troubled",
+    WARNING,
+    meaning="A VM has crashed lately, cannot be migrated, or has a second instance or a namesake.",
+    remedy="See `corolistener vm show NAME`.",
+)
 def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-troubled"):
         yield _group_fault(group, names, "in trouble")
 
 
-@rule("vms-left", WARNING)
+@rule(
+    "vms-left",
+    WARNING,
+    meaning="A user has migrated a VM out of the cluster.",
+    remedy="[Forget it, or migrate it back](docs/reference/vms.md#migrate-out-of-the-cluster).",
+)
 def _vms_left(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-left"):
         yield _group_fault(group, names, "gone")
 
 
-@rule("vms-unprotected", WARNING)
+@rule(
+    "vms-unprotected", WARNING, meaning="No other node could start these VMs.", remedy="Give another node what the line names."
+)
 def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-unprotected"):
         yield _group_fault(group, names, "not protected")
 
 
-@rule("vms-misplaced", WARNING)
+@rule(
+    "vms-misplaced",
+    WARNING,
+    meaning="VMs run against a [placement rule](docs/reference/placement.md).",
+    remedy="`corolistener balance`",
+)
 def _vms_misplaced(answers: Answers, names: Names) -> Iterator[Fault]:
     if "vms" in answers and (count := answers["vms"]["misplaced"]):
         text = f"{vm_text.format_count(count)} {'runs' if count == 1 else 'run'} against a placement rule"
@@ -163,7 +202,12 @@ def _single_losses(answers: Answers) -> list[Loss]:
     return surveyed
 
 
-@rule("failover-blocked", WARNING)
+@rule(
+    "failover-blocked",
+    WARNING,
+    meaning="The loss of one node would lack a quorum, a proof, a master, a standby or a mirror's copy.",
+    remedy="Add what the line names; see [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     held = names.join(hold_text.held_nodes(answers))
     for each in failover_obstacles(answers, names):
@@ -187,7 +231,12 @@ def failover_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, vm_text.gap_remedy(about, names.by_id), kind=why)
 
 
-@rule("no-room-for-failover", WARNING)
+@rule(
+    "no-room-for-failover",
+    WARNING,
+    meaning="The VMs of one node would not all fit on the others.",
+    remedy="See [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+)
 def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
     short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_reports_awaited(answers) else []
     stale = {loss["lose"][0] for loss in _single_losses(answers) for gap in loss["gaps"] if gap["why"] == "mirror-behind"}
@@ -199,7 +248,12 @@ def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"not all VMs can fail over: {'; '.join(losses)}", "see `corolistener plan --any 1`")
 
 
-@rule("reserve-too-small", WARNING)
+@rule(
+    "reserve-too-small",
+    WARNING,
+    meaning="`[vms] tolerate` is not met.",
+    remedy="See [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+)
 def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
     if mirrors.are_reports_awaited(answers):
         return
@@ -212,7 +266,7 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{headline}: {unmet} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`")
 
 
-@rule("vms-starting", NOTE)
+@rule("vms-starting", NOTE, meaning="VMs are being placed or started.", remedy="Wait.")
 def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-starting"):
         yield _group_fault(group, names, "starting")
@@ -231,7 +285,12 @@ def unknown_vm_lines(answers: Answers) -> list[str]:
     return list(vm_text.unknown_vm_lines(found, Names(answers).by_id))
 
 
-@rule("vms-unmanaged", NOTE)
+@rule(
+    "vms-unmanaged",
+    NOTE,
+    meaning="Running VMs are [not managed](docs/guide/vms.md#exclude-a-vm), so the cluster neither restarts nor moves them.",
+    remedy="`corolistener vm list` says why. Shut them down before you reboot their host.",
+)
 def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
     """A note, because a user may want such a VM, and a warning would send mails and raise alerts for ever."""
     if "vms" not in answers or not (count := answers["vms"]["unprotected"]):
@@ -248,7 +307,9 @@ def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
     yield Fault(text, remedy, subject=vm_text.format_count(count))
 
 
-@rule("vms-pinned", NOTE)
+@rule(
+    "vms-pinned", NOTE, meaning="VMs are not covered by the promise of a failover.", remedy="See `corolistener plan --any 1`."
+)
 def _vms_pinned(answers: Answers, names: Names) -> Iterator[Fault]:
     if pinned := answers["tolerance"]["pinned"] if "tolerance" in answers else []:
         text = f"{vm_text.join_words(pinned, vm_text.NAMED_MOST)} cannot fail over"

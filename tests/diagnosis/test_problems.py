@@ -4,10 +4,10 @@ import asyncio
 import html
 import re
 import time
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from lab import manual
 
 from corolistener.answers.status import Status
 from corolistener.answers.typed import keys_of
@@ -17,7 +17,7 @@ from corolistener.cli.checks.findings import Found
 from corolistener.cli.notify import texts
 from corolistener.cli.top import sections
 from corolistener.diagnosis.problems import find_problems
-from corolistener.diagnosis.rule import RULES
+from corolistener.diagnosis.rule import LEVELS, RULES
 from corolistener.diagnosis.verdict import HARMLESS
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.monitor.metrics import Metrics
@@ -138,9 +138,11 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
 
 
 def test_each_code_has_its_remedy_in_the_manual():
-    page = (Path(__file__).parents[2] / "docs/reference/troubleshooting.md").read_text()
-    table = page.partition("\n## Problems\n")[2].partition("\n## ")[0]
-    rows = re.findall(r"^\| `([a-z-]+)` \| (\w+) \| .+ \| .+ \|$", table, re.MULTILINE)
+    rows = [
+        (code, level)
+        for level in LEVELS
+        for code in re.findall(r"(?m)^\| `([a-z-]+)` \| .+ \| .+ \|$", manual.section("problems", f"{level.capitalize()}s"))
+    ]
     assert sorted(rows) == sorted((code, rule.level) for code, rule in RULES.items())
 
 

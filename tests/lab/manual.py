@@ -44,8 +44,7 @@ def text_of(page: str) -> str:
 
 def rules() -> list[str]:
     """Return the numbers of the safety rules."""
-    text = "".join(page.read_text(encoding="utf-8") for page in TOP.glob("docs/internals/*.md"))
-    return re.findall(r"(?m)^### Rule (\d+): ", text)
+    return re.findall(r"(?m)^## Rule (\d+)$", text_of("rules"))
 
 
 def prose(page: Path) -> str:

@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.logs import pages
 from corolistener.logs.catalogue import CATALOGUE, severity_of
 from logs.log_calls import OUTER, TELLERS, UNKNOWN, LogCall, all_calls, calls_in, key_of_pair, nodes
 
@@ -149,13 +148,6 @@ def test_what_costs_somebody_a_vm_is_a_warning() -> None:
     for code in (NoteCode.VM_CRASHED, NoteCode.VM_GIVEN_UP, NoteCode.VM_NOT_MOVED, NoteCode.QUORUM_LOST):
         assert severity_of(code.value) == logging.WARNING
     assert severity_of(NoteCode.BROKEN.value) == severity_of("never heard of") == logging.ERROR
-
-
-def test_the_pages_are_the_catalogue(tmp_path: Path) -> None:
-    (tmp_path / "man").mkdir()
-    pages.write_man_page(tmp_path)
-    page = "man/corolistener-log.7"
-    assert (ROOT / "docs" / page).read_text() == (tmp_path / page).read_text()
 
 
 def test_a_node_that_becomes_eligible_is_called_so() -> None:

@@ -83,11 +83,6 @@ def test_an_array_of_tables_is_shown_as_one_that_works(tmp_path: Path, name: str
             assert getattr(agent, key.name) == key.default
 
 
-@pytest.mark.parametrize("path", [settings_pages.EXAMPLE, settings_pages.MANUAL], ids=lambda path: path.name)
-def test_the_generated_file_is_current(path: Path) -> None:
-    assert path.read_text() == settings_pages.pages()[path], "run scripts/settings-pages"
-
-
 def test_the_manual_has_every_key_with_its_default() -> None:
     shown = dict(re.findall(r"(?m)^\.TP\n\\%\\fB(\w+)\\fR \((.*)\)$", settings_pages.MANUAL.read_text()))
     assert set(shown) == {key.name for table in (schema.TABLES | schema.ELEMENTS).values() for key in fields(table)}

@@ -1,4 +1,4 @@
-"""The `--json` output of each command, as types like the answers. scripts/json-page makes the manual page from them."""
+"""The `--json` output of each command, as types like the answers. scripts/pages makes the manual page from them."""
 
 from corolistener.answers.changes import Armed, Recovery, SettingsUser
 from corolistener.answers.diagnosis import Diagnosed

@@ -268,7 +268,3 @@ def test_a_command_declares_the_type_that_the_handler_returns() -> None:
                     assert declared.rpartition(".")[2] in returned, f"{path}:{node.lineno}"
                     compared += 1
     assert compared > 10
-
-
-def test_the_page_is_up_to_date() -> None:
-    assert json_page.PAGE.read_text() == json_page.manual(), "run scripts/json-page"
