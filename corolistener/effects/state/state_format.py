@@ -1,6 +1,14 @@
 """The version of the files in the state directory, and of the event buffer in the run directory.
 
-The ledger, the event store and journals also have versions of their own. Raise FORMAT if an older daemon would misread a file.
+Raise FORMAT if an older daemon would misread a file. Other stored data has versions of its own:
+
+- the ledger: SQLite's `user_version`;
+- the event store: Alembic's revision;
+- a journal: its first line;
+- `held.json` and `corosync.conf.N.undone`: the key `format`;
+- the metadata in a VM's definition: its XML namespace.
+
+VMmanager's lock files need no version, because they are valid for one boot.
 """
 
 import contextlib
