@@ -1,6 +1,8 @@
 """Keeps room for the ledger on a disk that other programs may fill: a file whose blocks are given back when a write needs them.
 
 The room is given back in steps, because a program that has filled the disk takes whatever the ledger does not use at once.
+
+btrfs and ZFS may not honour the reserve.
 """
 
 import contextlib

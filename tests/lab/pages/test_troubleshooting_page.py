@@ -5,7 +5,6 @@ tests/lab/install/test_manual.py plays exit status 78, and a cluster without fen
 
 import contextlib
 from collections.abc import Iterator
-from functools import partial
 
 import pytest
 
@@ -18,13 +17,29 @@ from lab.typist import Typist
 from lab.vm_stories import Vms
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
-steps = partial(manual.steps, "troubleshooting")
 SILENT_SERVER = f"""
 exec 3<>/dev/fuse
 mount -i -c -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0,allow_other nas {SHARED}
 exec sleep infinity
 """
 """Covers the share with a mount that never answers. Files that are open still work."""
+OMITTED = {
+    "A host is dead": ["consequences:", "- web on n2 is down [vms-down]"],
+    "The switch is away": ["bring the network back: look at the switch, ...", "- this node has no quorum [no-quorum]"],
+    "The NAS is away": [
+        "repair the server, and the VMs continue",
+        "- /srv/vms on n1 has FAILED [storage-failed]",
+        "- n1 cannot use the heartbeat disk [heartbeat-disk-lost]",
+    ],
+    "The daemon is dead, hangs or cannot start": ["VMs: 1 held"],
+    "The majority is lost": ["bring the network back, or start the other nodes", "- web on n2 is down [vms-down]"],
+}
+"""For each section, the lines of its first `status` that the page leaves out."""
+
+
+def steps(heading: str) -> list[manual.Step]:
+    first, *others = manual.steps("troubleshooting", heading)
+    return [first._replace(shown=first.shown + OMITTED.get(heading, [])), *others]
 
 
 @contextlib.contextmanager
@@ -70,7 +85,7 @@ def lose_a_daemon(made: Vms, typist: Typist) -> None:
     typist.repeat(healthy)
     typist.repeat(broken, code=1)
     assert made.witness.running_on("web") == ["n2"]
-    typist.type(fence)
+    assert "change none of its VMs now" in typist.type(fence)
     made.runs_on("web", n1)
     n2.power_off()
     made.power.switch_on(n2)
@@ -99,7 +114,7 @@ def lose_a_host_and_then_the_survivor(made: Vms, typist: Typist) -> None:
     n1.power_off()
     made.power.switch_on(n2)
     typist.repeat(look, limit_s=LIMIT_S)
-    typist.type(recover)
+    assert "its VMs will run twice and destroy their disks" in typist.type(recover)
     typist.repeat(listing)
     made.power.switch_on(n1)
     whole(made)
