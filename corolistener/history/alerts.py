@@ -1,5 +1,9 @@
-"""Decides what an operator must be told, and from when on (diagnosis.md#notifications). Pure. history/outbox decides who
-sends."""
+"""Decides what an operator must be told, and from when on. Pure. history/outbox decides who
+sends.
+
+Only a node that has seen a problem reports its end, because some problems show on one node alone. Replication is not reported
+during `service pause`. A problem that ends before its delivery is not sent.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING

@@ -1,4 +1,11 @@
-"""What an incident has cost: the downtime of VMs and of the manager, and the database's lost transactions. Pure functions."""
+"""What an incident has cost: the downtime of VMs and of the manager, and the database's lost transactions. Pure functions.
+
+- The manager's downtime counts from the lost master's last message, or from the check that noticed the failure. The failure may
+  be one check interval older. If a custom hook never reports that the service works, the downtime ends with the start.
+- A VM's downtime counts from its suspension, or from its node's last message. It includes a hold that ends in a failover.
+- Lost transactions are known only after the former primary follows the new one, because they are read from its WAL.
+- After a loss of all power, times count from a sign of life that can be 10 s older, and rely on the wall clock.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

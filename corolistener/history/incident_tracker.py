@@ -1,4 +1,4 @@
-"""Decides when an incident begins and ends, from the core's typed facts, and records that (diagnosis.md#incidents).
+"""Decides when an incident begins and ends, from the core's typed facts, and records that.
 
 An outage begins when a node or this node's lease is lost, a duty of the master fails, the master hands over, or all nodes went
 down. It ends when the manager serves and the affected VMs run. Failed links are an incident of their own, because they can last

@@ -1,8 +1,12 @@
-"""Decides which node sends a notification, and when (diagnosis.md#notifications). Pure: messages in, messages and jobs out.
+"""Decides which node sends a notification, and when. Pure: messages in, messages and jobs out.
 
 Every node with a due subject claims its topic. All nodes hear the claims in the same order, and the first claim wins. The
 winner sends one notification for all subjects of the topic, and announces the result. If it fails, dies or is cut off, the
 others claim again. So a notification can arrive twice, with the same id, but does not depend on one node.
+
+The master is not the sender, because it may have failed or lack a route to the receiver, and a part without a quorum has no
+master. For the same reason, every node remembers the sent subjects itself: the ledger needs a quorum. A node without [notify]
+sends nothing, and the others report for it.
 """
 
 import hashlib

@@ -29,7 +29,7 @@ from corolistener.text import health_text, hold_text, mirror_text, render, vm_te
 PREFIX, MIB = "corolistener_", 1 << 20
 GAUGES = {
     # this node
-    "up": ("node", "Whether the daemon answers."),
+    "up": ("node", "Whether the daemon answers. If not, this is the only metric."),
     "build_info": ("node version", "The version of the daemon."),
     "uptime_seconds": ("node", "Time since the daemon started."),
     "quorate": ("node", "Whether this node has a quorum."),
@@ -60,7 +60,10 @@ GAUGES = {
     "node_memory_bytes": ("node", "Memory of the node."),
     "node_memory_free_bytes": ("node", "Memory that is free for more VMs. Negative if the node is overcommitted."),
     "node_vms": ("node", "VMs that should run on the node."),
-    "node_vms_unmanaged": ("node", "VMs that run on the node, and that the cluster neither restarts nor moves."),
+    "node_vms_unmanaged": (
+        "node",
+        "VMs that run on the node, and that the cluster neither restarts nor moves. Absent if unknown.",
+    ),
     "node_mirror_copies": ("node state", "The node's copies of finished mirrors."),
     "node_mirror_resync_seconds": ("node", "The time that the slowest resync to the node still needs."),
     "mirror_verified_timestamp_seconds": ("mirror", "The day of the mirror's last complete scrub, as Unix time."),
@@ -70,8 +73,8 @@ GAUGES = {
     "database_replica_lag_bytes": ("node", "WAL of the primary that the standby has not received."),
     "database_replica_lag_seconds": ("node", "For how long the primary has had that WAL."),
     "vms": ("state", "Managed VMs."),
-    "vms_waiting": ("reason", "VMs that should run and do not."),
-    "vms_waiting_longest_seconds": ("reason", "The longest time for which one of these VMs has waited."),
+    "vms_waiting": ("reason", "VMs that should run and do not. Held VMs do not count."),
+    "vms_waiting_longest_seconds": ("reason", "The longest time that one of these VMs has waited since the daemon started."),
     "vms_misplaced": ("", "VMs that run against a placement rule."),
     "vms_pinned": ("", "VMs that cannot fail over."),
     "tolerated_failures": ("", "The largest number of nodes whose loss all other VMs are certain to survive."),
@@ -79,9 +82,12 @@ GAUGES = {
 }
 """The labels of each gauge besides `cluster`, and its help text."""
 HISTOGRAMS = {
-    "takeover_seconds": "Time from a failure until the manager served and all VMs ran, in the recorded incidents.",
-    "manager_downtime_seconds": "Downtimes of the manager in the recent incidents.",
-    "vm_downtime_seconds": "Downtimes of VMs in the recent incidents.",
+    "takeover_seconds": (
+        "Time from a failure until the manager served and all VMs ran, in the recorded incidents except those of links and"
+        " storages. The counts fall when old events are deleted, so do not use rate()."
+    ),
+    "manager_downtime_seconds": "Downtimes of the manager in recent incidents. The counts can fall, so do not use rate().",
+    "vm_downtime_seconds": "Downtimes of VMs in recent incidents. The counts can fall, so do not use rate().",
 }
 BOUNDS_S = (0.5, 1, 2, 3, 5, 7.5, 10, 15, 30, 60, 120, 300, 900, 3600)
 STATES = ("running", "starting", "suspended", "in-doubt", "held", "lost", "down", "off")

@@ -205,10 +205,10 @@ def test_every_alert_is_tested_and_links_to_a_remedy() -> None:
     assert [anchor for page, anchor in links if anchor not in manual.anchors(manual.TOP / page)] == []
 
 
-def test_rules_and_manual_name_the_metrics_that_exist(complete: Metrics) -> None:
+def test_rules_name_metrics_that_exist_and_each_metric_has_its_help(complete: Metrics) -> None:
     served = {key.split()[0] for key in values(complete)}
     assert set(re.findall(r"corolistener_(\w+)", prometheus.RULES.read_text())) <= served
-    described = set(re.findall(r"`(\w+)", manual.section("monitoring", "Metrics")))
+    described = set(re.findall(r"(?m)^# HELP corolistener_(\w+) \w.+\.$", complete.scrape()[0].decode()))
     assert {re.sub("_(bucket|count|sum)$", "", each) for each in served} - described == set()
 
 

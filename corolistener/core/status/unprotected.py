@@ -1,4 +1,9 @@
-"""Finds the VMs that run outside the ledger, so that no verdict leaves them out silently (diagnosis.md#unprotected-vms)."""
+"""Finds the VMs that run outside the ledger, so that no verdict leaves them out silently.
+
+Such a VM is in no plan. An absent node, or one whose hypervisor is silent, is reported as `unknown`. No daemon remembers the
+last list, because the answer would then change with a restart. A node whose settings name no hypervisor counts as having no
+VMs.
+"""
 
 from collections.abc import Iterable
 

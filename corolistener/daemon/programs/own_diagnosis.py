@@ -1,7 +1,9 @@
-"""The diagnosis of `corolistener status`, made inside the daemon for its notifications (diagnosis.md#notifications).
+"""The diagnosis of `corolistener status`, made inside the daemon for its notifications.
 
 A thread asks the daemon through the control socket, so the limits on the loop's time for clients apply. The search for the
 worst loss can take seconds. So a process makes it, `corolistener notify tolerance`, and only when the layout has changed.
+
+A `status` process for each look would cost more processor time than the daemon itself.
 """
 
 import asyncio

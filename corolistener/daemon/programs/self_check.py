@@ -1,5 +1,12 @@
-"""Runs `corolistener check` regularly, as a process of its own, and gives its findings to the core
-(diagnosis.md#self-check)."""
+"""Runs `corolistener check` regularly, as a process of its own, and gives its findings to the core.
+
+Running the command itself keeps one set of checks, and no hanging share can hold the loop. One run can meet a migration or a
+change of corosync.conf halfway, so a finding needs two runs. The planner ignores findings: a check can be wrong or old, and a
+failed start only costs the next attempt.
+
+The self-check probes no ports, and does not run on a node without a lease or with a failed storage. Its findings outlast a
+boot.
+"""
 
 import asyncio
 import os

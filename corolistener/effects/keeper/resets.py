@@ -1,7 +1,9 @@
-"""When the watchdog resets this host, and the note by which the next boot knows that it did (diagnosis.md#incidents).
+"""When the watchdog resets this host, and the note by which the next boot knows that it did.
 
 Many drivers cannot report a reset. So the keeper stores a note just before the reset is due, and removes it if the host lives
 on. A host that loses its power, or that an agent switches off earlier, leaves no note.
+
+A power loss between the note and the reset is reported as a reset too.
 """
 
 import _thread

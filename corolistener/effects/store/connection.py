@@ -1,7 +1,7 @@
 """The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
 The SQLite implementation needs SQLAlchemy and Alembic only for a schema upgrade. A child process does that, because the imports
-would stay in the daemon's memory for months (diagnosis.md#store).
+would stay in the daemon's memory for months.
 """
 
 import contextlib

@@ -3,6 +3,9 @@
 The log and the store are not synced to disk, so the entries that explain a reset would be lost. This file is synced. It is
 written as soon as the node is at risk of a reset, and removed when the risk has passed. A separate thread writes and removes
 the file, because a disk may hang. The incident tracker's memory (history/memory) is kept in the same way.
+
+The node does not feed the watchdog while it writes, because a hanging disk would delay the reset. The file shows a danger, and
+not that the reset has happened: effects/keeper/resets records that.
 """
 
 import contextlib

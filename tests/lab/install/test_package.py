@@ -182,7 +182,7 @@ def test_the_web_unit_serves_without_privileges_as_the_manual_says(master: Host,
     for file in tmp_path.glob("web.*"):
         master.put(file, "/etc/corolistener")
     master.run(["sh", "-c", "chmod 600 /etc/corolistener/web.*"])
-    section = (CHECKOUT / "docs/reference/monitoring.md").read_text().partition("## Beyond loopback")[2]
+    section = (CHECKOUT / "docs/guide/monitoring.md").read_text().partition("## Beyond loopback")[2]
     drop_in = section.partition("```ini\n")[2].partition("```")[0]
     master.run(["install", "-D", "-m", "644", "/dev/stdin", f"/etc/systemd/system/{WEB}.d/override.conf"], input=drop_in)
     master.run(["mount", "--make-shared", "/run"])  # credentials need it, and systemd omits it in a container

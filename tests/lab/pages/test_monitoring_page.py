@@ -9,10 +9,21 @@ from lab.pages.pair import pair, whole
 from lab.typist import Typist
 
 pytestmark = pytest.mark.long
+OMITTED = {
+    "top": ["on the heartbeat disk: its heartbeat stands still; bring it", "consequences not all VMs can fail over"],
+    "Find out what is wrong": [
+        "- this half does not get the vote: this node cannot use the heartbeat disk: ... [arbiter-refused]",
+        "- n1 cannot use the heartbeat disk [heartbeat-disk-lost]",
+        "- n2 is unreachable [node-absent]",
+        "- this node cannot go on alone: ... only if it is off and stays off, run `corolistener recover --without n2` ...",
+    ],
+}
+"""For each section, the lines of its first command that the page leaves out."""
 
 
 def first(heading):
-    return manual.steps("monitoring", heading)[0]
+    step = manual.steps("monitoring", heading)[0]
+    return step._replace(shown=step.shown + OMITTED.get(heading, []))
 
 
 def test_mail_a_failover_and_a_dead_switch(machine_can):
