@@ -79,7 +79,7 @@ class Allowance(StrEnum):
     LOCK_TIMER = "the outage was longer than `check` states, and other nodes may wait for the image's lock"
     XAPI_OUTAGE = "in xapi mode, the outage has outlasted the watchdog, or xapi has excluded the host"
 
-    # -- A VM is down after ordinary events (tests/sequences). limits.md#what-ordinary-events-can-cost has the remedies.
+    # -- A VM is down after ordinary events (tests/sequences). limits.md#when-vms-wait-for-you has the remedies.
 
     NO_ROOM = "no host has room"
     TOO_FEW_DAEMONS = "too few daemons work"

@@ -1,7 +1,18 @@
-"""Ordinary events (limits.md, "What ordinary events can cost"), on every kind of cluster and with every means of fencing.
+"""Ordinary events (limits.md#when-vms-wait-for-you), on every kind of cluster and with every means of fencing.
 
 Beside the checkers, each test looks at the simulated machines. The gate plays each story once, and the kinds of cluster and
 the means take turns. The stories in outages and the aim `site` play more.
+
+These coincidences cost time, and a user cannot prevent them:
+
+- corosync forms a ring over 500 ms later than its timers say, or a tie-breaker's vote comes as the leases end. A survivor then
+  suspends its VMs until it is readmitted, and the lost node's VMs may start on other nodes than `plan` has named.
+- A migration begins in the milliseconds in which its target leaves. The farewell is then no proof, so the move waits for that
+  node. If the source is shut down too, that takes three minutes longer.
+- A node is lost between an adoption and the label. Its suspended instance keeps the image locked until the node is back.
+- A lost node returns just as its fence agent acts. The master cancels the agent, but the node may be off already.
+- corosync drops a heartbeat because its queue is full. The daemon logs `ring-stalled`, and has no lease until it is restarted
+  or the ring changes.
 """
 
 import re

@@ -1,4 +1,18 @@
-"""No VM boots from a definition or state that a held host may have outdated (safety rule 51)."""
+"""No VM boots from a definition or state that a held host may have outdated (safety rule 51).
+
+A change goes unnoticed in three windows:
+
+- Before the reset. On a node that is cut off, that lasts for the watchdog's timeout. `fence` without an agent ends corosync,
+  and the keeper reports changes only if corosync restarts and rejoins before the reset.
+- Without a master, if the next master's keeper has not heard the change either. Or if only the ended instance had other disks,
+  and no master ties the VM within 30 s of the daemon's return, as in a panic.
+- In a live migration, if the VM changed while it was paused or had no instance there. Or if both nodes were lost, the VM
+  changed on the target, and the source returns first.
+
+A VM can also be tied needlessly, and `vm start --force` then loses nothing. That happens after a change just before the
+daemon's end, and if the master's keeper was off while the daemon recorded the change. A keeper cannot tell a guest's shutdown
+from a crash, so both fail over.
+"""
 
 import pytest
 from gate import few

@@ -1,4 +1,19 @@
-"""A VM with a TPM loses its memory in a move. It boots only where its state is (core/recovery/restarts)."""
+"""A VM with a TPM loses its memory in a move. It boots only where its state is (core/recovery/restarts).
+
+These endings of a move still cost state:
+
+- The target never resumes the VM, and the source reports no kept TPM state. The VM boots on the target with its TPM, but
+  without its firmware variables, which QEMU writes only at the resume.
+- The VM runs on the target, and ends before the move does. If a node is lost, or the source's daemon ends before it undefines
+  the VM, the VM boots on the source, without the changes since the migration.
+- The source deletes the TPM state, and is lost before the target runs the VM. The VM boots on the source with a blank TPM.
+- The source is lost, and the VM runs and ends on the target unseen. It boots there from its copy, and the log has
+  `vm-state-kept`.
+- QEMU crashes on the source of a user's migration, or of one whose target restarts. The VM may have run on the target, so it
+  boots there from its copy, which may lack the last 2 s.
+- The source of a transient VM dies halfway, and is back before the proof. The missing definition looks like a completed
+  migration, so the VM boots on the target with a blank TPM.
+"""
 
 import pytest
 from gate import few

@@ -1,4 +1,16 @@
-"""VMs outlive their daemon (safety rule 49). The machines are judged, and the checkers see to it that nothing runs twice."""
+"""VMs outlive their daemon (safety rule 49). The machines are judged, and the checkers see to it that nothing runs twice.
+
+A hold keeps running VMs alive, and nothing more. These are its limits:
+
+- A host has no hold before its first lease, and a keeper confirms no hold until a daemon has run in that boot.
+- A daemon that is stopped before its first view leaves its node held, even in a healthy cluster.
+- If the master's own keeper does not beat, a node in the ring without a daemon counts as held, even after its boot.
+- The others need a lease and a margin to see that a lost node in their ring has no hold. Its fence agent waits that long.
+- In a pair, the other host goes on alone beside a held node. If it then dies, the VMs of both wait for it, or for a recovery.
+- Before a restart, a daemon sets the long timeout of its watchdog, if the ledger commits that within 10 s. If the next daemon
+  never works, a proof takes that long. The other host of a pair commits nothing for as long, so it starts no VM and keeps its
+  own short timeout: a stall of 10 s resets it.
+"""
 
 import pytest
 from gate import few

@@ -1,4 +1,14 @@
-"""A node that loses ring and storage isolates its VMs. The checkers see to it that no old write lands."""
+"""A node that loses ring and storage isolates its VMs. The checkers see to it that no old write lands.
+
+Isolation has these limits:
+
+- The daemon checks a block twice a second. If a confirmed block fails, the reset comes `isolation_watchdog_ms` after the check,
+  which may be after the proof. It takes up to `watchdog_timeout_ms` if the daemon has failed too.
+- If the NFS server has given the node's locks up, the kernel may recover only some of them. Until the VM's next start or
+  migration, a second QEMU may then not be refused. The cluster does not rely on that lock.
+- If an isolated node of a pair returns after its VMs were taken, it is a member until its reset. The other node then needs
+  another proof, and starts no VM meanwhile.
+"""
 
 from dataclasses import replace
 

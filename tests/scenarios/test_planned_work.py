@@ -74,7 +74,11 @@ def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: 
 
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This holds only with timely events. Late ones can cost a reboot (limits.md, "Known gaps")."""
+    """This holds only with timely events. Late ones can cost a reboot.
+
+    If the restarted daemon of the source does not see libvirt's job, as with Xen, it migrates the VM again. That attempt fails
+    when the first one succeeds. A target that learns of the failure before it has resumed the VM destroys the instance.
+    """
     monkeypatch.undo()
     commands = ["order n1 maintenance n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"]
     test_a_drain_stays_live_across_a_restart_on_the_source(seed, commands)

@@ -1,4 +1,9 @@
-"""Answers libvirt's hook about a start on this node, and about a migration back into the cluster (safety rule 55)."""
+"""Answers libvirt's hook about a start on this node, and about a migration back into the cluster (safety rule 55).
+
+The hypervisor needs some milliseconds to report a user's start. If the VM is moved to another node just then, only the hook and
+the image locks prevent a second start. The hook knows a disk by its name in the definition. If another VM names that disk
+through a link, only the image lock refuses it.
+"""
 
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,6 +1,15 @@
 """Asks this machine's BMC for its watchdog timer, through /dev/ipmiN (<linux/ipmi.h>; IPMI 2.0, "Get Watchdog Timer").
 
 The question changes nothing, and does not feed the watchdog. modprobe loads ipmi_devintf together with the other IPMI drivers.
+
+These are the limits of watching a BMC:
+
+- Only a daemon notices that the BMC refuses a correction, or that the driver's parameter `timeout` has changed. A keeper does
+  not.
+- If the BMC answers no question within 1 s, the daemon sets the timer about every 30 s, or at every feed after a wrong answer.
+  It then notices no refusal, and such a slow call can feed later than `grace_ms` and `margin_ms` allow.
+- A restart of the daemon forgets an unconfirmed change. While the BMC stays silent, the node announces the driver's timeout,
+  although the BMC may have the former one.
 """
 
 import contextlib

@@ -26,7 +26,16 @@ DAC = "seclabel[@model='dac']"
 
 
 class Risk(enum.Enum):
-    """A setting of a disk by which a failover can damage it (limits.md#what-can-lose-data-or-run-a-vm-twice)."""
+    """A setting of a disk by which a failover can damage it (limits.md#settings-to-avoid).
+
+    The flush after the end of an instance (safety rule 31) misses some writes:
+
+    - With io_uring, direct writes that the kernel holds back can outlive a killed QEMU and the flush. With `native` and
+      `threads`, the process ends only after its writes.
+    - The flush does not reach a disk that QEMU opens itself, and the socket of a killed QEMU may deliver its last request. With
+      `exclusive-lock`, the next instance has Ceph refuse the dead client.
+    - The flush finds a disk by its path, which `umount -l` removes. No check sees that.
+    """
 
     IO_URING = enum.auto()
     OWN_CLIENT = enum.auto()

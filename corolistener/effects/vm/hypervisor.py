@@ -2,6 +2,9 @@
 
 A VM's state is read again after every libvirt event and after every action. If an action on the VM
 ended during a read, the read is repeated. So a report that follows an action never shows the state from before the action.
+
+libvirt cannot list its domains while a hanging call, such as a start, has locked one. A daemon that connects during that time
+knows no VM, and cannot migrate the healthy ones before a fence.
 """
 
 import asyncio

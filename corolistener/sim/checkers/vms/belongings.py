@@ -57,7 +57,7 @@ class Copies:
 
 def _excuse_writes_of_ended_sources(vm_world: VmWorld, s: State) -> None:
     """Allow the loss of a VM's last write if it has ended on the source of a user's migration. No daemon can tell whether such
-    a VM has run on the target (limits.md#a-failed-move-may-cost-state)."""
+    a VM has run on the target (tests/scenarios/test_failed_moves.py)."""
     for name in s.replica.ledger.moving:
         row = s.replica.ledger.placements[name]
         write = vm_world.belongings.last.get(row.vm.uuid)
