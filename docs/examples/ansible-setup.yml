@@ -1,4 +1,5 @@
 # Sets the README's cluster up. A later run joins new and reinstalled hosts, and changes nothing on the others.
+# It founds a cluster only if every host of the inventory answers, and none has one.
 #   ansible-playbook -i ansible-inventory.yml ansible-setup.yml
 - name: Set the cluster up
   hosts: cluster

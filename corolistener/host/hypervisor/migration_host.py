@@ -2,6 +2,9 @@
 
 If a migration names no address for the memory, as Cockpit's cannot, the target offers its host name. That needs DNS, and our
 certificates do not have that name. The cluster's own migrations name the address, so libvirt ignores the setting for them.
+
+Our value is the first ring address, whatever `vms.migrate_network` says. With a value of the user's, `virsh migrate --tls`
+needs that name in QEMU's certificate, or `--tls-destination RING_ADDRESS`.
 """
 
 import ipaddress

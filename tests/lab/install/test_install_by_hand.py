@@ -11,6 +11,8 @@ from lab.install.test_install_vms import AUTHKEY, admits, migrate, start_vm
 from lab.machine import SHARED
 from lab.packages import BUILD_LIMIT_S
 
+FROM_SOURCE = "docs/examples/install-from-source.sh"
+
 
 def steps() -> list[list[str]]:
     """Return the commands of each numbered step."""
@@ -36,12 +38,13 @@ def write_files(hosts: list[Host], examples: Path) -> None:
 
 def test_the_page_makes_a_cluster_that_migrates_a_vm(rack: Cluster, package: Path) -> None:
     """The first host is installed from a checkout, the others from the package. A host that leaves shuts the others out."""
-    from_checkout, files, key, for_vms, start, (check, *look) = steps()
+    installation, files, key, for_vms, start, (check, *look) = steps()
     hosts = [*rack.add_hosts(1, "source"), *rack.add_hosts(2, "vms")]
     first, *others = hosts
     first.check_out()
     first.path("/etc/systemd/system/manager.service").write_text(SERVICE)
-    play(first, from_checkout)
+    assert installation == []
+    play(first, [f"sh {FROM_SOURCE}"])
     for each in others:
         install(each, package)
 

@@ -1,4 +1,4 @@
-"""docs/guide/bridge.md on a Debian host with ifupdown."""
+"""The bridge of docs/guide/install.md on a Debian host with ifupdown."""
 
 import re
 
@@ -20,8 +20,8 @@ def test_the_bridge_is_there_after_a_reboot(rack):
     rack.stations.append(host)
     host.install()
     host.power_on()
-    install, *looks = manual.steps("bridge", "Make the bridge")
-    (stanza,) = re.findall(r"(?ms)^```text\n(.*?)^```", manual.section("bridge", "Make the bridge"))
+    install, *looks = manual.steps("install", "Make the bridge")
+    (stanza,) = re.findall(r"(?ms)^```text\n(.*?)^```", manual.section("install", "Make the bridge"))
     with Typist([host]) as typist:
         typist.type(install)
         host.path("/etc/network/interfaces").write_text(stanza.replace("192.0.2", NETWORK))
