@@ -1,4 +1,9 @@
-"""The ledger's rows about a removed node do not reach a new node with its id."""
+"""The ledger's rows about a removed node do not reach a new node with its id.
+
+After a removal by `config push`, the maintenance, the drills' results and the id are kept for the node's return, and no fence
+agent is edited. While a VM is placed on a removed node, a new node can take its place with all of these,
+so its drills need repeating.
+"""
 
 import pytest
 

@@ -3,6 +3,9 @@
 corosync refuses a reload that changes the address of a listed node (exec/totemconfig.c, check_things_have_not_changed). So the
 node is removed in one transaction, and is listed again in the next. The master checks both like any other change: a node that
 may still run VMs is not removed.
+
+A host with NFS mounts must reboot. A mount keeps its connection from the old address, and hangs for minutes. It also goes on
+reporting the old `clientaddr`, by which the cluster checks whether a lost node still lives.
 """
 
 import hashlib

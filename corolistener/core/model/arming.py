@@ -2,6 +2,13 @@
 
 A disarm is a panic whose evidence names the operator. So every release stops its decisions, and one change ends both. What a
 node does about it is part of the node's own row, `Known`.
+
+A disarm replaces a panic, and `status` shows the flag `panic` for both. Until `arm`:
+- A VM that is down stays down. With a quorum, `virsh start` works on its own node. A new VM is adopted only after `arm`.
+- No VM moves off a failed storage. A VM that an I/O error has paused waits for `virsh resume` or `arm`.
+- libvirt's hook still refuses a second instance. Without the hook, a running daemon suspends it.
+- A new master takes the service as always, but no watchdog ends a service that survives its kill.
+- No standby database is promoted until the lost primary's node is back, or is proven off after `arm`.
 """
 
 import json

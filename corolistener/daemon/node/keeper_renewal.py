@@ -1,4 +1,4 @@
-"""Replaces systemd's keeper after an update, once no VM depends on it (hold.md#keeper).
+"""Replaces systemd's keeper after an update, once no VM depends on it (hold.md#why-a-second-process).
 
 The package leaves the old keeper running, and creates the file OUTDATED. The file stays until a daemon has done this work.
 """

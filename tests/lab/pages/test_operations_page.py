@@ -13,6 +13,27 @@ from lab.vm_stories import Vms
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 steps = partial(manual.steps, "operations")
+LOOKS = """```console
+n1# corolistener status
+All is well: 2 nodes are online, 1 VM runs, and any one node may fail
+
+cluster:      lab, quorate; 2 of 2 nodes are members
+VMs:          1 running
+tolerates:    the loss of any node
+...
+node  address    state   managed VMs
+n1    192.0.2.1  online  0            master, this node
+n2    192.0.2.2  online  1
+n1# corolistener vm list
+name  node  state    gen  memory  priority
+web   n2    running  1    16 MiB  0
+n1# corolistener plan --lose n2
+vm   from  to  left there  because
+web  n2    n1  ... GiB     that node has the most free memory
+if n2 were lost, 1 of 1 VM would go to other nodes
+the VMs of a dead node fail over after 18.9 s...
+```"""
+"""What an operator looks at before planned work."""
 
 
 def maintain(typist: Typist) -> None:
@@ -32,7 +53,7 @@ def change_the_file(made: Vms, typist: Typist) -> None:
 
 def test_the_tasks_boot_no_vm() -> None:
     with pair() as made, Typist(made.cluster.nodes) as typist:
-        for step in steps("Look at the cluster"):
+        for step in manual.steps_in(LOOKS):
             typist.repeat(step)
         maintain(typist)
         typist.play("operations", "Work on the network, the storage or corosync")

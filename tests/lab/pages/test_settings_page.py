@@ -1,4 +1,4 @@
-"""Plays docs/reference/settings.md."""
+"""Plays the settings of docs/guide/operations.md."""
 
 import pytest
 
@@ -9,8 +9,7 @@ pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 
 def test_settings_are_changed_and_restored() -> None:
     with playing(3) as (_, typist):
-        for heading in ("Change a setting", "When a change takes effect", "Versions"):
-            typist.play("settings", heading)
+        typist.play("operations", "Change a setting")
         assert "max_per_node" not in typist.type("corolistener settings show")
         assert typist.type("corolistener settings get vms.hold_off_s") == "60\n"
         typist.type("corolistener settings set vms.hold_off_s=2min")

@@ -1,4 +1,8 @@
-"""Plays the UPS of docs/guide/recipes.md on the README's cluster. NUT is real, and its driver dummy-ups reads a file."""
+"""Plays the UPS of docs/guide/operations.md on the README's cluster. NUT is real, and its driver dummy-ups reads a file.
+
+NUT does not wait until the hosts are off, whatever HOSTSYNC says: only FINALDELAY keeps the NAS and the outlets on.
+With `on_shutdown = "stop"`, VMs fail over only if their host is done before the other begins.
+"""
 
 import re
 import shlex
@@ -68,8 +72,8 @@ def set_readings(nas: Computer, status: str, runtime_s: int) -> None:
 def set_up_nut(rack: Recipe) -> None:
     nas = rack.storage.server
     words = {"192.0.2.10": nas.address(), "usbhid-ups": "dummy-ups", "auto": f"{READINGS}\nmode = dummy-loop"}
-    on_nas, on_hosts = manual.files("recipes", HEADING)
-    start_server, *start_client, check = manual.steps("recipes", HEADING)
+    on_nas, on_hosts = manual.files("operations", HEADING)
+    start_server, *start_client, check = manual.steps("operations", HEADING)
     set_readings(nas, "OL", 1800)
     append(nas, on_nas, words)
     for node in rack.nodes:
