@@ -2,6 +2,9 @@
 
 libvirt sends no event when a job begins, and the calls that ask about jobs wait for the VM's lock and for QEMU. But libvirt
 keeps each job in the instance's status file, from which it recovers after a restart. Reading that file never waits.
+
+libvirt cannot abort an internal snapshot, a revert, `dump --memory-only`, or the dump that a guest's watchdog causes. A node
+that must suspend the VM does so when such a job has ended. It aborts other dumps and saves, because they could resume the VM.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""The one meaning of each state, reason and job of libvirt (jobs.md). A test compares the tables with libvirt's own lists.
+"""The one meaning of each state, reason and job of libvirt. A test compares the tables with libvirt's own lists.
 
 The keys are the names of libvirt's constants. The bindings of an older libvirt lack some of them.
 """

@@ -1,4 +1,4 @@
-"""Plays docs/reference/jobs.md."""
+"""Plays the snapshots of docs/guide/backups.md."""
 
 import pytest
 
@@ -11,9 +11,9 @@ pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 def test_a_snapshot_is_reverted_on_another_node() -> None:
     with playing(2) as (made, typist):
         install_web(made, typist)
-        typist.play("jobs", "Take a snapshot")
+        typist.play("backups", "Take a snapshot")
         typist.type("corolistener vm migrate web --to n2")
-        snapshots, revert, listing = manual.steps("jobs", "Go back to a snapshot")
+        snapshots, revert, listing = manual.steps("backups", "Go back to a snapshot")
         typist.repeat(snapshots)
         typist.type(revert)
         typist.repeat(listing)

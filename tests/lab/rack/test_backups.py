@@ -11,8 +11,8 @@ WORDS = {"web": "www", "20G": "16M", "30G": "24M", "vm stop": "vm stop --force"}
 NIGHTLY = "Back up every night"
 
 
-def script(heading):
-    return re.search("(?s)```sh\n(.*?)```", manual.section("backups", heading))[1]
+def script(name):
+    return (manual.TOP / "docs/examples" / name).read_text(encoding="utf-8")
 
 
 def as_cron(node, heading, vm):
@@ -22,8 +22,8 @@ def as_cron(node, heading, vm):
 
 
 def install_scripts(node):
-    node.write("/usr/local/sbin/backup-vm", script(NIGHTLY))
-    node.write("/usr/local/sbin/backup-mirrored", script("Back up a mirror"))
+    node.write("/usr/local/sbin/backup-vm", script("backup-vm"))
+    node.write("/usr/local/sbin/backup-mirrored", script("backup-mirrored"))
     node.sh("chmod +x /usr/local/sbin/backup-*")
 
 

@@ -40,8 +40,8 @@ def count_in(node, path):
 def prepare(rack):
     rack.scribes["web"] = Scribe(rack.lab, FIRST_PORT + 12)
     for node in rack.nodes:
-        node.write("/usr/local/sbin/backup-changes", script(CHANGES))
-        node.write("/usr/local/sbin/backup-mirrored", script("Back up a mirror"))
+        node.write("/usr/local/sbin/backup-changes", script("backup-changes"))
+        node.write("/usr/local/sbin/backup-mirrored", script("backup-mirrored"))
         node.sh("chmod +x /usr/local/sbin/backup-*; mkdir -p /srv/backup; mount --bind /srv/backup /srv/backup")
 
 
