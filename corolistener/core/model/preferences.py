@@ -1,4 +1,8 @@
-"""Where a VM would like to run: the preferences in its definition (`Vm.later`), and the master's marks (`Placed.later`)."""
+"""Where a VM would like to run: the preferences in its definition (`Vm.later`), and the master's marks (`Placed.later`).
+
+Preferences are in the definition, because the VM's owner sets them. Marks are in the row, because the master decides them.
+Times are not stored, because the nodes share no clock: a new master waits a whole hold-off.
+"""
 
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

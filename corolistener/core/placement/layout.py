@@ -1,7 +1,10 @@
-"""A snapshot of the nodes and VMs, for plans about future losses (planner.md#tolerance).
+"""A snapshot of the nodes and VMs, for plans about future losses.
 
 The snapshot shows the cluster as it will be when the moves and drains in progress have ended. It is plain data, so a client can
 search it without taking the daemon's time.
+
+A node in maintenance takes no VMs, but its vote counts until it shuts down. A VM in conflict is pinned, and so are the VMs that
+must be together with a pinned one. A VM that only some other nodes can run is not pinned.
 """
 
 from collections import defaultdict

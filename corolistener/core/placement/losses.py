@@ -1,9 +1,16 @@
-"""Whether the planner would find a node for every VM after the loss of any N nodes (planner.md#tolerance).
+"""Whether the planner would find a node for every VM after the loss of any N nodes.
 
 Nodes may be lost at once or one after another, and the proofs about nodes that are lost at once may come in any order. The
 planner decides differently in each case. All cases are tried if that is affordable; otherwise core/placement/reserve decides.
 
 `work` limits each function. It is counted, not timed, so that every node gets the same answer. A unit is about a microsecond.
+
+It is not enough that some placement exists: the master must find it, and its planner is greedy. So this runs that planner.
+After several losses, VMs may therefore get other nodes than `plan --lose` has named.
+
+With 20 VMs on each node, `plan --any 1` tries every case for up to about 80 nodes, and `plan --any 2` for up to 9. Beyond that,
+a VM that may run on few nodes, or a `together` group that is spread over several, can cause "not proven". The command judges at
+most 5,000 VMs.
 """
 
 from collections import Counter

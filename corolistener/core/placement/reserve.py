@@ -1,4 +1,4 @@
-"""Proves by counting that the VMs fit after any losses, without trying the losses (planner.md#tolerance).
+"""Proves by counting that the VMs fit after any losses, without trying the losses.
 
 The planner leaves a unit down only if every suitable node that is left is full. A node gets full only by VMs of the lost nodes,
 and these are the same VMs in whatever order the nodes are lost. So a unit is safe if they are too few to fill all its nodes.

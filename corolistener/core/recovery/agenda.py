@@ -1,4 +1,9 @@
-"""The voluntary moves that the master has planned. They are a row of the ledger, so the next master continues them."""
+"""The voluntary moves that the master has planned. They are a row of the ledger, so the next master continues them.
+
+A command that sent the moves one by one would stop with its terminal. A master that planned anew after each move could undo a
+move that only made room. An automatic agenda holds a single goal, so it is never far from the present. Moves run one at a time,
+because each may need the room that the one before has freed.
+"""
 
 import json
 from functools import lru_cache

@@ -2,6 +2,8 @@
 
 core/placement/balance plans them, for an operator or automatically. The plan goes into the ledger as the agenda. The master
 begins one move at a time, and only if the gate is open (core/recovery/calm) and the move is still possible (safety rule 37).
+
+An automatic move that has failed is tried again after 2 and after 4 hold-offs, and then left to the operator.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -1,4 +1,10 @@
-"""The guarantee of `[vms] tolerate`: whether a start, a move or a maintenance would give it up (planner.md#tolerance)."""
+"""The guarantee of `[vms] tolerate`: whether a start, a move or a maintenance would give it up.
+
+Commands search a snapshot in their own process. Only this check searches in the core, because the check and the change of the
+ledger must be one step. It tries a fifth as many cases as `plan --any`, and fewer if `heartbeat_ms` is below 500. So in a
+nearly full cluster, it may refuse although that command says yes. It only warns if there are more than 2,500 VMs, or more
+than 5 for each millisecond of `heartbeat_ms`.
+"""
 
 from dataclasses import replace
 

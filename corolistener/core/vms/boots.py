@@ -4,6 +4,9 @@ The node that starts a VM with a boot wait reports it as `booting`, until its gu
 whose VMs wait for that report also counts the time, because the report can outlast a daemon that hangs, and a restart renews
 it. Both read the boot wait from the VM's row each time, so a new value applies at once. Nothing is stored: if the instance or
 the daemon goes, the wait ends early.
+
+The waits of several start orders add up. A booting VM takes none of the `parallel_starts`. A node with 0.7.0 keeps the option,
+but does not wait, and its guests are not awaited.
 """
 
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Plays docs/reference/placement.md."""
+"""Plays the rules and preferences of docs/guide/placement.md."""
 
 import pytest
 

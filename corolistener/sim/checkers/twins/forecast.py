@@ -5,7 +5,7 @@ one or two nodes lose their power, if a member says that this is tolerated. Each
 service must run again. Faults that a daemon can know of stay, such as a read-only disk. The others end, because no plan can
 foresee them. A story asks for this check with `lose-as-planned SEED`.
 
-The VMs may run on any node if the proofs about two nodes come apart, or an earlier loss has none yet (capacity.md).
+The VMs may run on any node if the proofs about two nodes come apart, or an earlier loss has none yet (core/placement/losses).
 So they may if corosync takes so long for the new ring that a survivor can lose its lease.
 """
 
