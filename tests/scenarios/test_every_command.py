@@ -40,7 +40,7 @@ STILL_WRONG = {
     "pair/running/member: migrate, virsh-destroy, daemon-restarts": ["web is running, not off"],
     "pair/running/member: migrate, virsh-destroy, host-dies": ["web is running, not off"],
 }
-"""The ledger records a user's stop only at the end of a migration (vms.md#commands-and-states)."""
+"""The ledger records a user's stop only at the end of a migration, 5 s after a `virsh destroy`."""
 NODE_STATES = {
     NodeState.MEMBER: "member",
     NodeState.RESTARTING: "restarting",

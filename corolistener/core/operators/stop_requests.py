@@ -1,4 +1,16 @@
-"""How the master decides `vm stop`, its cancellation, and `vm restart`."""
+"""How the master decides `vm stop`, its cancellation, and `vm restart`.
+
+The last command wins, also if a daemon restarts or the host dies (safety rule 50). core/vms/shutdowns carries a stop out.
+
+- `vm start` calls a stop off, and waits until the guest has booted again, or has ignored the button for the whole timeout. The
+  cluster cannot see a shutdown that was begun with virsh or in the guest, so `vm start` then only reports a running VM.
+- While the host's libvirt does not answer, only a forced stop can be cancelled. A VM that has stopped meanwhile boots again.
+- A VM that is being stopped does not migrate. `vm relocate` replaces the stop, and `--manage no` deletes it. `virsh suspend`
+  does neither: the guest is resumed.
+- A stop waits for a job that has paused the guest. It also waits during a panic or a disarm, and while the ledger cannot be
+  stored. A disarmed host that shuts down resumes no paused guest.
+- A guest loses its power at once if it has crashed, is paused by an I/O error or in conflict, or may have left the cluster.
+"""
 
 from dataclasses import replace
 

@@ -1,7 +1,16 @@
-"""Which requests about a VM are refused in which state of the VM and of its node (vms.md, "Commands and states").
+"""Which requests about a VM are refused in which state of the VM and of its node.
 
 Every such request passes here before anything changes. What depends on its arguments, such as room on a target, is checked
 where the request is carried out.
+
+| the VM's node           | start                   | stop                 | restart, move, set | forget            |
+| is a member             | yes                     | yes                  | yes                | unless it runs    |
+| restarts its daemon     | refused                 | refused              | refused            | refused           |
+| is held, or lost        | waits for the daemon,   | waits for the daemon | refused            | only if it is off |
+|                         | or for a failover       | or for a proof       |                    |                   |
+| is proven off           | yes, on another node    | yes                  | refused            | yes               |
+
+A command that waits stays in force after its timeout, until another replaces it. A VM whose stop waits does not fail over.
 """
 
 from typing import assert_never

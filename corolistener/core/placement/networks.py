@@ -1,4 +1,11 @@
-"""What the networks of VMs are on each member, which bridges lack their card, and which networks do not follow a VM."""
+"""What the networks of VMs are on each member, which bridges lack their card, and which networks do not follow a VM.
+
+A bridge can boot without its card, for example when an upgrade renames the card. No running VM moves to such a bridge. A VM
+that is down starts there if it fits nowhere else, but `plan` does not count on that. The comparison needs a member whose bridge
+has its card, and which runs a release after 0.7.0. It omits Open vSwitch, and does not affect the choice of the master.
+
+A network that ends at the host is only pointed out. Its VMs still fail over, so no exit status changes, and nobody is notified.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

@@ -1,4 +1,4 @@
-"""Plays the watchdog of docs/guide/recipes.md. The guest is Debian's kernel with this machine's systemd."""
+"""Plays the watchdog of docs/guide/vms.md. The guest is Debian's kernel with this machine's systemd."""
 
 import re
 import shutil
@@ -47,7 +47,7 @@ SERIAL = f"<serial type='file'><source path='{CONSOLE}' append='on'/></serial>"
 def build_guest(directory: Path, share: Path) -> None:
     """Put a kernel and an initramfs with systemd and the page's setting on the share."""
     libraries = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", systemd_guest.SYSTEMD], text=True))
-    (files,) = manual.files("recipes", HEADING)
+    (files,) = manual.files("vms", HEADING)
     texts = {path: "[Manager]\n" + text.replace("120", str(TIMEOUT_S)) for path, text in files.items()}
     texts[f"{systemd_guest.UNITS}/report.service"] = REPORT
     texts["/etc/os-release"] = "ID=lab\n"
@@ -108,7 +108,7 @@ def add_watchdog(made: Vms, typist: Typist) -> None:
     n1.hypervisor.define("web", xml)
     n1.hypervisor.virsh("start", "web")
     made.cared_for("web")
-    typist.play("recipes", HEADING)
+    typist.play("vms", HEADING)
 
 
 def test_a_hung_guest_is_reset_wherever_it_runs(tmp_path: Path) -> None:

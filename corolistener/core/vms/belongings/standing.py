@@ -1,4 +1,8 @@
-"""What follows from the state of a VM's belongings: whether it may start or migrate, and what this node reports."""
+"""What follows from the state of a VM's belongings: whether it may start or migrate, and what this node reports.
+
+While the other nodes lack a current copy, snapshots prevent a live migration, and a migration drops the checkpoints that no
+copy has. If a VM has never had a copy, `vm start --force` acts like `--blank-state`, and warns.
+"""
 
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,4 +1,9 @@
-"""Asks libvirt what its networks are on this node: other names for bridges or cards, or networks that end at the host."""
+"""Asks libvirt what its networks are on this node: other names for bridges or cards, or networks that end at the host.
+
+One name may mean different things on different nodes. A network of several cards (macvtap) is cut off if one card has no
+carrier, because libvirt may give that card to any VM. A new definition counts after `virsh net-destroy` and `net-start`, and
+`net-update` within a minute. A running VM stays on its old bridge until it restarts or migrates, but is judged by the new one.
+"""
 
 import asyncio
 import contextlib
