@@ -506,7 +506,7 @@ def test_the_two_sockets(make_cluster: MakeCluster) -> None:
     for words in (["config", "push", "/tmp/new.conf"], ["config", "revert", "1"], ["node", "edit", "2", "--name", "x"]):
         assert "/run/corolistener/admin: permission denied" in refused(n8, *words, user="nobody")
     assert "/run/corolistener/admin: permission denied" in refused(n8, "prepare-restart", user="nobody")
-    reader = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", *daemon_argv("status")]
+    reader = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", *daemon_argv("status", "--verbose")]
     assert "the master is node 4" in n8.run(reader).stdout
     stranger = ["setpriv", "--reuid=nobody", "--regid=games", "--clear-groups", *daemon_argv("status")]
     assert n8.run(stranger, check=False).returncode == 1
