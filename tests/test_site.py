@@ -49,6 +49,6 @@ def test_a_broken_link_and_a_broken_anchor_are_errors(top: Path) -> None:
 
 
 def test_a_page_outside_the_navigation_is_an_error(top: Path) -> None:
-    (top / "docs/xen.md").write_text("# Two\n")
-    with pytest.raises(SiteError, match=r"add or remove docs/xen\.md$"):
+    (top / "docs/PAGE.md").write_text("# Two\n")
+    with pytest.raises(SiteError, match=r"add or remove docs/PAGE\.md$"):
         build(top / "build", top)

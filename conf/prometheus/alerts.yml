@@ -1,4 +1,4 @@
-# Alert rules for Prometheus (docs/reference/monitoring.md#metrics). The name of the scrape job must begin with "corolistener".
+# Alert rules for Prometheus (docs/guide/monitoring.md#metrics). The name of the scrape job must begin with "corolistener".
 # Their tests are in tests/monitor/alerts_test.yml.
 #
 # Every node with a quorum reports the whole cluster, so each rule aggregates the instances away: one fault gives one alert.
@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No daemon of the job {{ $labels.job }} can be reached. Its VMs may be held: repair the daemon, do not reboot"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-are-no-metrics
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-are-no-metrics
 
       - alert: CorolistenerDaemonUnreachable
         expr: |
@@ -22,16 +22,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "corolistener web on {{ $labels.instance }} gets no answer from its daemon"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-are-no-metrics
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-are-no-metrics
 
-      # Whatever the rules below miss. The label `code` is explained in docs/guide/troubleshooting.md.
+      # Whatever the rules below miss. The label `code` is explained in docs/reference/problems.md.
       - alert: CorolistenerProblem
         expr: max by (cluster, code, level) (corolistener_problems{level!="note"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} has the problem {{ $labels.code }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#problems
+          runbook_url: file:///usr/share/doc/corolistener/docs/reference/problems.md#problems
 
       - alert: CorolistenerNodeHeld
         expr: max by (cluster, node) (corolistener_node_held) == 1
@@ -58,7 +58,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has lost {{ $labels.node }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-node-does-not-come-back
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-node-does-not-come-back
 
       - alert: CorolistenerNodeWithoutLease
         expr: |
@@ -84,7 +84,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has no master"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
 
       - alert: CorolistenerDutyDown
         expr: |
@@ -94,7 +94,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The {{ $labels.duty }} of {{ $labels.cluster }} does not work on the master"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
 
       - alert: CorolistenerWatchingPaused
         expr: max by (cluster) (corolistener_watching_paused) == 1
@@ -102,7 +102,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The repairs of service and database in {{ $labels.cluster }} are still paused"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
 
       - alert: CorolistenerReplicationBroken
         expr: |
@@ -112,7 +112,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The database on {{ $labels.node }} of {{ $labels.cluster }} is neither the primary nor a current standby"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run
 
       - alert: CorolistenerVmsWaiting
         expr: max by (cluster) (sum without (reason) (corolistener_vms_waiting{reason!="boot-wait"})) > 0
@@ -145,7 +145,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The ledger of {{ $labels.cluster }} is not open, so no VM can fail over"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#the-ledger-does-not-open
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#the-ledger-does-not-open
 
       - alert: CorolistenerStorageFailed
         expr: count by (cluster) (max by (cluster, node) (corolistener_node_storages_failed) > 0)
@@ -153,7 +153,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Nodes of {{ $labels.cluster }} on which a shared storage has failed: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-storage-has-failed
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-storage-has-failed
 
       - alert: CorolistenerMirrorFailed
         expr: max by (cluster, code) (corolistener_problems{code=~"mirror-.*", level="error"}) > 0
@@ -177,7 +177,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Nodes of {{ $labels.cluster }} whose state disk is full or read-only: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-state-disk-is-full-or-read-only
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-state-disk-is-full-or-read-only
 
       - alert: CorolistenerUplinkDown
         expr: count by (cluster) (max by (cluster, node) (corolistener_node_uplinks_down) > 0)
@@ -185,7 +185,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Nodes of {{ $labels.cluster }} on which a bridge of VMs has lost its uplink: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
 
       - alert: CorolistenerRingLinkDown
         expr: sum by (cluster) (max by (cluster, node) (corolistener_node_ring_links_down)) / 2 > 0
@@ -193,7 +193,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Ring links of {{ $labels.cluster }} that are down: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
 
       - alert: CorolistenerDiskLost
         expr: |
@@ -205,7 +205,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Members of {{ $labels.cluster }} that do not write to the heartbeat disk: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down
 
       - alert: CorolistenerToleranceLow
         expr: max by (cluster) (corolistener_tolerated_failures) < max by (cluster) (corolistener_tolerated_failures_wanted)
@@ -213,7 +213,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} survives fewer losses than [vms] tolerate asks for: {{ $value }}"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#the-cluster-would-not-survive-a-loss
 
       - alert: CorolistenerLoopSlow
         expr: histogram_quantile(0.99, sum by (cluster, node, le) (rate(corolistener_loop_delay_seconds_bucket[5m]))) > 0.25
@@ -221,4 +221,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The daemon on {{ $labels.node }} of {{ $labels.cluster }} is often late, and may lose its lease"
-          runbook_url: file:///usr/share/doc/corolistener/docs/reference/troubleshooting.md#the-daemon-is-slow
+          runbook_url: file:///usr/share/doc/corolistener/docs/guide/troubleshooting.md#the-daemon-is-slow

@@ -1,4 +1,4 @@
-"""The answers about membership and votes (docs/coming-from/cman.md)."""
+"""The answers about membership and votes (docs/coming-from/vmmanager-cman-xen.md#cman)."""
 
 from corolistener.answers.typed import Annotated, TypedDict
 

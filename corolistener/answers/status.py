@@ -301,7 +301,7 @@ class Watchdog(TypedDict):
     """Whether this node feeds its watchdog, and why."""
 
     state: Annotated[str, "idle, feed or starve. It also starves briefly while VMs are being suspended: see reset_ms."]
-    why: Annotated[str, "The reason, as a key of the table in watchdog.md.", "text.watchdog_text.WHY"]
+    why: Annotated[str, "The reason, as a code.", "text.watchdog_text.WHY"]
     device: Annotated[str, "absent, armed, stopping, stopped, stuck (nowayout), arming, unknown or lost."]
 
 

@@ -1,4 +1,4 @@
-"""Gives real-time priority to the programs of a restart before their imports (daemon.md#event-loop).
+"""Gives real-time priority to the programs of a restart before their imports (host/realtime).
 
 The other nodes wait only restart_ms for the next daemon process. On a busy host, the imports alone take longer than that at
 ordinary priority. A hold waits only a lease for the next keeper. So this module imports almost nothing.

@@ -1,4 +1,4 @@
-"""Decides whether one node's corosync.conf must give way to the file of the other nodes (configuration.md#reloads). Pure
+"""Decides whether one node's corosync.conf must give way to the file of the other nodes. Pure
 functions.
 
 The node needs the same file from more than half of all nodes, so neither node of a pair gives way. It keeps a copy of its own.

@@ -1,4 +1,4 @@
-"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling (daemon.md#passes).
+"""Decides whether an event needs a full reconciliation pass, or only heartbeat and watchdog handling.
 
 The core is level-triggered: a pass (core/steps) evaluates the whole state. A pass after every event would be correct, but
 almost every event is a heartbeat that leaves nothing to do. Skipping needs a lease in a stable view, and three conditions:

@@ -1,4 +1,4 @@
-"""`State` holds all data of one core. The core's packages do not import it: each sees only its scope (daemon.md#rooms)."""
+"""`State` holds all data of one core. The core's packages do not import it: each sees only its scope."""
 
 from dataclasses import dataclass
 

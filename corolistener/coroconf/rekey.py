@@ -1,4 +1,4 @@
-"""Keeps the ring from splitting when a reload changes its key or cipher (configuration.md#rotation).
+"""Keeps the ring from splitting when a reload changes its key or cipher (effects/keys/rotation).
 
 Each corosync drops the old key two token rotations after the reload, without waiting for the other nodes. A node that has
 missed a message cannot switch to the new key until the message is retransmitted. By default, the node requests the

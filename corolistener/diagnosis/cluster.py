@@ -14,7 +14,7 @@ NOT_THE_NETWORK = ("corosync", "removed")
     "daemon-broken",
     ERROR,
     meaning="The daemon has found a bug, and decides nothing.",
-    remedy="Restart it, and [report that](docs/reference/troubleshooting.md#report-a-bug).",
+    remedy="Restart it, and [report that](docs/guide/troubleshooting.md#report-a-bug).",
     local=True,
 )
 def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -146,7 +146,7 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     "cannot-go-on-alone",
     ERROR,
     meaning="One of two halves cannot take over without an operator.",
-    remedy="See [two nodes](docs/reference/two-nodes.md#a-node-that-is-alone).",
+    remedy="See [two nodes](docs/guide/fencing.md#a-node-that-is-alone).",
     local=True,
 )
 def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -235,7 +235,7 @@ def _arbiter_refused(answers: Answers, names: Names) -> Iterator[Fault]:
     "no-master",
     ERROR,
     meaning="No member can be master.",
-    remedy="See [no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+    remedy="See [no master](docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
 )
 def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["quorate"] and answers["master"] is None and any(each["member"] for each in answers["nodes"]):
@@ -246,7 +246,7 @@ def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
     "ledger-closed",
     ERROR,
     meaning="Too few members have an intact ledger.",
-    remedy="See [the ledger](docs/reference/troubleshooting.md#the-ledger-does-not-open).",
+    remedy="See [the ledger](docs/guide/troubleshooting.md#the-ledger-does-not-open).",
 )
 def _ledger_closed(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["ledger"]["waits"] and not hold_text.held_nodes(answers):  # to force it open could run the held VMs twice
@@ -308,7 +308,7 @@ def _xapi_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
     "no-lease",
     WARNING,
     meaning="No quorum has confirmed this node lately.",
-    remedy="See [slow daemons](docs/reference/troubleshooting.md#the-daemon-is-slow).",
+    remedy="See [slow daemons](docs/guide/troubleshooting.md#the-daemon-is-slow).",
     local=True,
 )
 def _no_lease(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -343,7 +343,7 @@ def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule(
     "xapi-no-disk",
     NOTE,
-    meaning="xapi's [state file](docs/coming-from/xapi.md#the-state-file) has no room for a heartbeat disk.",
+    meaning="xapi's [state file](docs/coming-from/vmmanager-cman-xen.md#the-state-file) has no room for a heartbeat disk.",
     remedy="Use a heartbeat SR on LVM, or set `[disk] device`.",
     local=True,
 )

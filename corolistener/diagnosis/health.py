@@ -25,7 +25,7 @@ def _duty_fault(duty: Duty, answers: Answers, names: Names, remedy: str) -> Faul
     "state-disk-failed",
     ERROR,
     meaning="A member cannot write to its state directory.",
-    remedy="See [state disks](docs/reference/troubleshooting.md#a-state-disk-is-full-or-read-only).",
+    remedy="See [state disks](docs/guide/troubleshooting.md#a-state-disk-is-full-or-read-only).",
 )
 def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["state_disks"]:
@@ -37,7 +37,7 @@ def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     "storage-failed",
     ERROR,
     meaning="A shared storage has failed on a member.",
-    remedy="See [storage](docs/reference/troubleshooting.md#a-storage-has-failed).",
+    remedy="See [storage](docs/guide/troubleshooting.md#a-storage-has-failed).",
 )
 def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     """If no member reaches a storage, the node with the most VMs on it stands for all."""
@@ -58,7 +58,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     "device-failed",
     ERROR,
     meaning="A disk or port of one VM has failed.",
-    remedy="See [storage](docs/reference/troubleshooting.md#a-storage-has-failed).",
+    remedy="See [storage](docs/guide/troubleshooting.md#a-storage-has-failed).",
 )
 def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["devices"]:
@@ -72,7 +72,7 @@ def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     "vms-cut-off",
     ERROR,
     meaning="A bridge that VMs use has lost its uplink, or lacks its card.",
-    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    remedy="See [links](docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
 )
 def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
@@ -89,7 +89,7 @@ def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     "heartbeat-disk-lost",
     ERROR,
     meaning="This node cannot use the heartbeat disk.",
-    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    remedy="See [links](docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
     local=True,
 )
 def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -105,7 +105,7 @@ def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
     "duty-failed",
     ERROR,
     meaning="The cloud IP, the database or the service does not work.",
-    remedy="See [no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+    remedy="See [no master](docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
 )
 def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
@@ -117,7 +117,7 @@ def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     "duty-waits",
     ERROR,
     meaning="A former master may still run the service.",
-    remedy="See [no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+    remedy="See [no master](docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
 )
 def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
     """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
@@ -151,7 +151,7 @@ def _watching_paused(answers: Answers, names: Names) -> Iterator[Fault]:
     "replication-broken",
     WARNING,
     meaning="A standby does not stream, or commits hang.",
-    remedy="See `corolistener database status`, and [the database](docs/reference/database.md).",
+    remedy="See `corolistener database status`, and [the database](docs/reference/service.md#set-up-the-database).",
 )
 def _replication_broken(answers: Answers, names: Names) -> Iterator[Fault]:
     for warning in answers["database"]["warnings"] if answers["database"] else ():
@@ -181,7 +181,7 @@ def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     "uplink-down",
     WARNING,
     meaning="A bridge has lost its uplink or lacks its card, and no VM uses it there.",
-    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    remedy="See [links](docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
 )
 def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
@@ -194,7 +194,7 @@ def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
     "ring-link-down",
     WARNING,
     meaning="One of several links between two nodes is down.",
-    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    remedy="See [links](docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
 )
 def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["links"]:
@@ -208,7 +208,7 @@ def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
     "heartbeat-missing",
     WARNING,
     meaning="A member's heartbeat on the disk does not move.",
-    remedy="See [links](docs/reference/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
+    remedy="See [links](docs/guide/troubleshooting.md#a-link-or-the-heartbeat-disk-is-down).",
 )
 def _heartbeat_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:

@@ -244,7 +244,7 @@ def _mirror_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     "mirror-unreadable",
     ERROR,
     meaning="A copy is not rebuilt, because its source has bad sectors.",
-    remedy="See [bad sectors](docs/reference/mirror-upkeep.md#the-only-current-copy-has-a-bad-sector).",
+    remedy="See [bad sectors](docs/guide/mirrors.md#the-only-current-copy-has-a-bad-sector).",
 )
 def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: bool(it.copy["unreadable"])):
@@ -259,7 +259,7 @@ def _mirror_unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
     "mirror-disk-slow",
     WARNING,
     meaning="The writes to a copy take half a second or more.",
-    remedy="Replace the disk. Meanwhile, [take the copy offline](docs/reference/mirror-upkeep.md#a-disk-is-slow).",
+    remedy="Replace the disk. Meanwhile, [take the copy offline](docs/guide/mirrors.md#a-disk-is-slow).",
 )
 def _mirror_disk_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: bool(it.copy["write_ms"])):
@@ -306,7 +306,7 @@ def _equalising_advice(found: list[Seen], names: Names) -> str:
     "mirror-differs-widely",
     WARNING,
     meaning="A scrub has found that the copies differ in over 1 % of a mirror.",
-    remedy="Check the disks and the guest's data; see [Scrub](docs/reference/mirror-upkeep.md#scrub).",
+    remedy="Check the disks and the guest's data; see [Scrub](docs/guide/mirrors.md#scrub).",
 )
 def _mirror_differs_widely(answers: Answers, names: Names) -> Iterator[Fault]:
     for node, found in _matching_by_host(answers, lambda it: _has_differing_blocks(it) and differs_widely(it.mirror)):
@@ -318,12 +318,12 @@ def _mirror_differs_widely(answers: Answers, names: Names) -> Iterator[Fault]:
     "mirror-differs",
     NOTE,
     meaning="A scrub has found blocks in which the copies differ, as a guest's swap leaves them.",
-    remedy="Nothing, unless the guest finds [damaged data](docs/reference/mirror-upkeep.md#scrub).",
+    remedy="Nothing, unless the guest finds [damaged data](docs/guide/mirrors.md#scrub).",
 )
 def _mirror_differs(answers: Answers, names: Names) -> Iterator[Fault]:
     """This code also appears beside `mirror-differs-widely`, because programs know it for any difference."""
     for node, found in _matching_by_host(answers, _has_differing_blocks):
-        remedy = f"{mirror_text.HARMLESS}; only if the guest finds damaged data, see docs/reference/mirror-upkeep.md"
+        remedy = f"{mirror_text.HARMLESS}; only if the guest finds damaged data, see docs/guide/mirrors.md#scrub"
         if wide := [each for each in found if differs_widely(each.mirror)]:
             remedy = _equalising_advice(wide, names)
         yield Fault(_differences_text(found), remedy, node)
@@ -393,7 +393,7 @@ def _split_brain_advice(seen: Seen, names: Names) -> str:
     "mirror-kept-apart",
     WARNING,
     meaning="A copy is offline, or its resyncs keep breaking.",
-    remedy="Mend the [link](docs/reference/mirror-upkeep.md#the-resyncs-keep-breaking) or the disk, then "
+    remedy="Mend the [link](docs/guide/mirrors.md#the-resyncs-keep-breaking) or the disk, then "
     "`corolistener mirror repair NAME`.",
 )
 def _mirror_kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:

@@ -56,8 +56,7 @@ def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule(
     "node-too-old",
     ERROR,
-    meaning="A node's daemon is from before 0.7.0, and "
-    "[the members ignore it](docs/internals/lease.md#rule-57-a-daemon-that-is-too-old).",
+    meaning="A node's daemon is from before 0.7.0, and [the members ignore it](../internals/rules.md#rule-57).",
     remedy="Install 0.7.0 there, and then this release. Do not stop the old daemon: with a watchdog, it waits for the "
     "members until systemd kills it, and the host is reset.",
     local=True,
@@ -133,7 +132,7 @@ def _drill_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     ERROR,
     meaning="A member lacks something that a master needs.",
     remedy="Repair what the line names; see "
-    "[no master](docs/reference/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
+    "[no master](docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
 )
 def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
@@ -146,7 +145,7 @@ def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
     "node-absent",
     WARNING,
     meaning="A node of the nodelist is no member.",
-    remedy="See [the node](docs/reference/troubleshooting.md#a-node-does-not-come-back).",
+    remedy="See [the node](docs/guide/troubleshooting.md#a-node-does-not-come-back).",
 )
 def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     unproven = {debt["node"] for debt in _unproven_debts(answers)}
@@ -169,7 +168,7 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     "node-disallowed",
     WARNING,
     meaning="A node has returned, and is not readmitted yet.",
-    remedy="See [the node](docs/reference/troubleshooting.md#a-node-does-not-come-back).",
+    remedy="See [the node](docs/guide/troubleshooting.md#a-node-does-not-come-back).",
 )
 def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
     awaits = answers["info"]["awaits"] if "info" in answers else {}

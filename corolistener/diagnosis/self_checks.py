@@ -23,7 +23,7 @@ KINDS = {
         ERROR,
         "cannot open a disk",
         meaning="QEMU could not open a VM's disk on a member.",
-        remedy="Correct its [owner](docs/reference/storage.md#owners-of-disks), its directory or the mount.",
+        remedy="Correct its [owner](docs/guide/storage.md#owners-of-disks), its directory or the mount.",
     ),
     findings.OTHER: Kind(
         ERROR,
@@ -59,13 +59,13 @@ KINDS = {
         WARNING,
         "is short of room on a mirror",
         meaning="A mirror with a qcow2 image is short of room, so its guest may pause.",
-        remedy="[Grow it](docs/reference/backups.md#a-mirror-is-full), or delete a snapshot in time.",
+        remedy="[Grow it](docs/guide/backups.md#a-mirror-is-full), or delete a snapshot in time.",
     ),
     findings.RUN_FULL: Kind(
         WARNING,
         "is short of room for runtime files",
         meaning="`/run` on a member is full or nearly full, in blocks or inodes.",
-        remedy="See [/run](docs/reference/troubleshooting.md#run-is-full).",
+        remedy="See [/run](docs/guide/troubleshooting.md#a-state-disk-is-full-or-read-only).",
     ),
     findings.AGENT: Kind(
         WARNING,

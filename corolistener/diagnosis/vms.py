@@ -167,7 +167,7 @@ def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
     "vms-left",
     WARNING,
     meaning="A user has migrated a VM out of the cluster.",
-    remedy="[Forget it, or migrate it back](docs/reference/vms.md#migrate-out-of-the-cluster).",
+    remedy="[Forget it, or migrate it back](docs/guide/vms.md#migrate-out-of-the-cluster).",
 )
 def _vms_left(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-left"):
@@ -185,7 +185,7 @@ def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule(
     "vms-misplaced",
     WARNING,
-    meaning="VMs run against a [placement rule](docs/reference/placement.md).",
+    meaning="VMs run against a [placement rule](docs/guide/placement.md).",
     remedy="`corolistener balance`",
 )
 def _vms_misplaced(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -206,7 +206,7 @@ def _single_losses(answers: Answers) -> list[Loss]:
     "failover-blocked",
     WARNING,
     meaning="The loss of one node would lack a quorum, a proof, a master, a standby or a mirror's copy.",
-    remedy="Add what the line names; see [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+    remedy="Add what the line names; see [losses](docs/guide/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
 )
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     held = names.join(hold_text.held_nodes(answers))
@@ -235,7 +235,7 @@ def failover_obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
     "no-room-for-failover",
     WARNING,
     meaning="The VMs of one node would not all fit on the others.",
-    remedy="See [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+    remedy="See [losses](docs/guide/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
 )
 def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
     short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_reports_awaited(answers) else []
@@ -252,7 +252,7 @@ def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
     "reserve-too-small",
     WARNING,
     meaning="`[vms] tolerate` is not met.",
-    remedy="See [losses](docs/reference/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
+    remedy="See [losses](docs/guide/troubleshooting.md#the-cluster-would-not-survive-a-loss).",
 )
 def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
     if mirrors.are_reports_awaited(answers):

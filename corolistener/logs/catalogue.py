@@ -370,7 +370,7 @@ CATALOGUE: dict[str, Entry] = {
     "disks-not-freed": Entry(
         WARNING,
         "The storage hook has failed to end the locks of lost nodes. Their VMs wait until the storage ends the locks itself.",
-        "Mend what `why` names. docs/reference/storage.md has what the shipped hook needs for NFS and for Ceph.",
+        "Mend what `why` names. docs/guide/storage.md has what the shipped hook needs for NFS and for Ceph.",
         fields=("nodes", "why"),
     ),
     "drill-step": Entry(INFO, "The drill of a node has reached this step.", fields=("node", "step")),
@@ -1202,7 +1202,7 @@ CATALOGUE: dict[str, Entry] = {
     "isolation-failed": Entry(
         ERROR,
         "An isolation could not be confirmed or ended. It is tried again. Without a lease, the watchdog starves meanwhile.",
-        "Mend what `why` names. See docs/reference/fencing.md.",
+        "Mend what `why` names. See docs/guide/fencing.md#isolation.",
         fields=("why",),
     ),
     "isolation-resets": Entry(
@@ -1269,7 +1269,7 @@ CATALOGUE: dict[str, Entry] = {
     "nfs-locks-stay": Entry(
         WARNING,
         "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the server's lock timeout.",
-        "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/reference/storage.md.",
+        "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/guide/storage.md.",
         fields=("node", "why"),
     ),
     "watchdog-starves": Entry(

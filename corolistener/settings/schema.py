@@ -258,7 +258,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Xapi:
-    """[xapi]: corolistener as the cluster stack of xapi (docs/coming-from/xapi.md). Without `config`, this mode is off."""
+    """[xapi]: corolistener as the cluster stack of xapi. Without `config`, this mode is off."""
 
     config: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
     health_check: Annotated[str, kinds.PATH, RESTART] = "/opt/xensource/libexec/xapi-health-check"
@@ -448,7 +448,7 @@ class Settings:
         return (*self.master_hooks(), *mgrctl, *storage, *mirror, *xapi, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
-        """Return the minimum lease duration in ms. A lease must outlast a membership change (proofs.md, "The numbers")."""
+        """Return the minimum lease duration in ms. A lease must outlast a membership change."""
         return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
 
     def with_least_lease(self) -> "Settings":

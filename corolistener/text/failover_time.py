@@ -1,4 +1,4 @@
-"""How long the VMs of a dead node wait, for `check`, `plan` and `init` (docs/reference/storage.md#the-time-of-a-failover)."""
+"""How long the VMs of a dead node wait, for `check`, `plan` and `init` (docs/guide/storage.md#the-time-of-a-failover)."""
 
 from corolistener.answers.vms import Endurance
 

@@ -1,4 +1,4 @@
-"""Converts `Vm.later` and `Placed.later` between typed values and their stored form: pairs of key and text (ledger.md#rows).
+"""Converts `Vm.later` and `Placed.later` between typed values and their stored form: pairs of key and text (core/model/later).
 
 Decoding and then encoding changes no byte, because equal ledger versions must mean equal content on every release. What the
 typed fields would not reproduce is kept in `AsWritten`. A text that cannot be read leaves its field at the default.

@@ -1,4 +1,4 @@
-"""The MessagePack packets that daemons exchange for their clients' ports and barriers (daemon.md#ports).
+"""The MessagePack packets that daemons exchange for their clients' ports and barriers.
 
 Newer versions may append fields to each structure.
 

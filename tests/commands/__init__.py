@@ -1,4 +1,4 @@
-"""Every command in every state of a VM and of its host (testing.md#commands).
+"""Every command in every state of a VM and of its host (testing.md#the-simulator).
 
 The main states are crossed with each other. The other states of the VM meet a member, and those of the host meet a VM that runs
 or is off. Then come pairs of commands about one VM, 1 s apart, followed by nothing, a restart of the daemon, or the death of

@@ -1,4 +1,4 @@
-"""Every command keeps the four rules in every state (testing.md#commands). The gate plays a slice."""
+"""Every command keeps the four rules in every state (testing.md#the-simulator). The gate plays a slice."""
 
 import ast
 import inspect

@@ -1,4 +1,4 @@
-"""Every short sequence of ordinary events ends well (testing.md#sequences). The gate plays a slice."""
+"""Every short sequence of ordinary events ends well (testing.md#the-simulator). The gate plays a slice."""
 
 import zlib
 

@@ -1,4 +1,4 @@
-"""Remedies that once were wrong, and the operator's eye for a wrong one (testing.md#remedies)."""
+"""Remedies that once were wrong, and the operator's eye for a wrong one (testing.md#the-simulator)."""
 
 import pytest
 from sequences import events, remedies

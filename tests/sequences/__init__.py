@@ -1,4 +1,4 @@
-"""Plays every short sequence of ordinary events in the simulator, and judges by the machines alone (testing.md#sequences).
+"""Plays every short sequence of ordinary events in the simulator, and judges by the machines alone (testing.md#the-simulator).
 
 The clusters are a pair and three nodes: plain, with fence agents, and with isolation. Each host has one cable and one VM.
 `pair-mirrored` has mirrors and qnetd. `third-mirrored` is the README's mirrored cluster, and in `third-master` its third node

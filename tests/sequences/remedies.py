@@ -1,4 +1,4 @@
-"""An operator who types what `status` or a refusal advises, after doing what its condition demands (testing.md#remedies).
+"""An operator who types what `status` or a refusal advises, after doing what its condition demands (testing.md#the-simulator).
 
 The parser, the verbs and the daemon's handlers are the real ones.
 

@@ -399,7 +399,7 @@ def test_the_daemon_runs_no_program_that_others_can_change(write, tmp_path: Path
 
 
 def test_the_lease_is_the_least_that_outlives_a_membership_change(write) -> None:
-    # The example of safety.md: token 1000 ms (1650 with the coefficient), consensus 1980 ms.
+    # Token 1000 ms (1650 with the coefficient), consensus 1980 ms.
     got = schema.load(write(""))
     assert got.derive_timing(1650, 1980) == Timing(lease_ms=5130)
     assert got.derive_timing(1650, 1980, device_ms=1000).lease_ms == 6130

@@ -68,7 +68,7 @@ def test_what_a_later_version_adds_is_kept_and_passed_on() -> None:
 
 
 def test_rows_never_get_another_field() -> None:
-    """An older member would lose a new field. New data goes into `later`, or is an `Extra` (ledger.md#rows)."""
+    """An older member would lose a new field. New data goes into `later`, or is an `Extra` (core/model/later)."""
     found = {
         kind.__name__: " ".join(each.name for each in fields(kind)) for kind in (Vm, Placed, Known, Proven, Maintenance, Extra)
     }

@@ -246,7 +246,7 @@ def _check_vm_witness(found: Found) -> Iterator[Finding]:
         return
     targets = resolve_vm_addresses({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_timeout_s() / 2)
     if unknown := [name for name, addresses in targets.items() if not addresses]:
-        mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/reference/fencing.md)"
+        mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/guide/fencing.md)"
         yield Finding(WARNING, "witness", f"this node cannot ping {_format_vm_sample(unknown)}, for lack of an address: {mend}")
     else:
         yield Finding(OK, "witness", "every running VM has an address")

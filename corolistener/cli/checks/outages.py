@@ -1,4 +1,4 @@
-"""States which outages the VMs survive, and how long the failover of a dead node takes (docs/reference/fencing.md#timers)."""
+"""States which outages the VMs survive, and how long the failover of a dead node takes (docs/guide/fencing.md#timers)."""
 
 from collections.abc import Iterator
 from dataclasses import replace

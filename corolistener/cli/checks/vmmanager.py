@@ -1,4 +1,4 @@
-"""Checks that exactly one of VMmanager and corolistener relocates VMs (docs/coming-from/vmmanager.md)."""
+"""Checks that exactly one of VMmanager and corolistener relocates VMs (docs/coming-from/vmmanager-cman-xen.md#vmmanager)."""
 
 import os
 from collections.abc import Iterator

@@ -1,1 +1,1 @@
-"""The commands that replace cman_tool (docs/coming-from/cman.md)."""
+"""The commands that replace cman_tool (docs/coming-from/vmmanager-cman-xen.md#cman)."""

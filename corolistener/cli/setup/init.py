@@ -220,7 +220,7 @@ def _run_in_existing_cluster(args: argparse.Namespace, found: Settings, present:
             args, found, present, _choose_watchdog_timeouts(wanted._replace(settings=added | for_mirrors), found)
         )
     if added:
-        complain(f"the cluster has other nodes, so {_format_settings(added)} is not applied: see docs/reference/install.md")
+        complain(f"the cluster has other nodes, so {_format_settings(added)} is not applied: see docs/guide/install.md")
     if for_mirrors or mirroring.is_unfinished(args, found):
         return _add_mirrors(args, found, present, wanted)
     return _start_without_changes(args, found, present)

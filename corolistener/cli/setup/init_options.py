@@ -48,7 +48,7 @@ def add_arguments(parser: Parser) -> None:
         "--unit", help="the systemd unit that runs only on the master (default: VMmanager if it is installed, else 'none')"
     )
     service.add_argument("--hook", metavar="PROGRAM", help="a program that controls the service, instead of a unit")
-    timers = "tuned: detect a lost node in 0.2 s, not 2 s; see docs/reference/fencing.md"
+    timers = "tuned: detect a lost node in 0.2 s, not 2 s; see docs/guide/fencing.md#tuned-timers"
     parser.add_argument("--timers", choices=tuple(TIMERS), help=timers)
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")

@@ -30,7 +30,7 @@ def warn_of_ignored_options(
     if args.timers:
         example = read_facts(parse(Path(shipped_file_path(TIMERS[args.timers])).read_bytes()))
         if example.effective_token_ms != facts.effective_token_ms:
-            complain("--timers is not applied, because the cluster exists: docs/reference/fencing.md says how to change them")
+            complain("--timers is not applied, because the cluster exists: see docs/guide/fencing.md#tuned-timers")
     if args.qdevice and not facts.qdevice:
         mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
         complain(f"--qdevice is not applied, because the cluster exists: {mend}")

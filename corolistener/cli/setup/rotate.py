@@ -1,5 +1,5 @@
 """`config keygen --rotate`: gives all nodes a new shared key and new certificates while they run
-(configuration.md#rotation)."""
+(effects/keys/rotation)."""
 
 import argparse
 import time

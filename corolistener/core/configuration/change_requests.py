@@ -174,7 +174,7 @@ def _why_rename_breaks_agents(s: ConfigurationScope, cluster: Cluster) -> str:
 
 def _count_changed_votes(s: ConfigurationScope, cluster: Cluster) -> int:
     """Return the total change of votes that the new file makes, counting only nodes in both nodelists
-    (configuration.md#votes)."""
+    (core/status/vote_plans)."""
     before = {entry.id: entry.votes for entry in s.in_force.nodes}
     return sum(abs(entry.votes - before[entry.id]) for entry in cluster.nodes if entry.id in before)
 

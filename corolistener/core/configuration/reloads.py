@@ -1,4 +1,4 @@
-"""Handles a reload of corosync that the cluster did not request, such as `corosync-cfgtool -R` (configuration.md#reloads).
+"""Handles a reload of corosync that the cluster did not request, such as `corosync-cfgtool -R` (confchange/majority).
 
 Every node then loads its own file. If one file lacks a node, corosync may form a ring without that healthy node. So the node
 whose file differs gives way, and the other nodes delay fencing until it has had the time to do so.

@@ -1,4 +1,4 @@
-"""Changes the shared settings on all nodes (configuration.md#shared-settings). The core handles only ids, never the text.
+"""Changes the shared settings on all nodes. The core handles only ids, never the text.
 
 1. The node with the operator's request offers a version, and names the version that it replaces.
 2. Each member fetches the text, checks it together with its own file, stores it, and votes. One objection ends the offer.

@@ -1,4 +1,4 @@
-"""Decides when the master writes the arbiter into corosync.conf, or removes it (docs/reference/two-nodes.md#the-arbiter).
+"""Decides when the master writes the arbiter into corosync.conf, or removes it (docs/guide/fencing.md#two-nodes).
 
 That happens only while all nodes are members. An absent node would keep the old file, and decide a tie by another rule.
 """

@@ -33,7 +33,7 @@ def may_be_evicted(s: FencingScope, node: NodeId) -> bool:
     The other members must have quorum without `node`. The master, a node in maintenance and a node that is being fenced are
     never evicted, and no node is evicted in a panic.
 
-    In a cluster of two nodes, only the node with the lower id may remove the other, as in cman (docs/coming-from/cman.md).
+    In a cluster of two nodes, only the node with the lower id may remove the other, as in cman.
     """
     if len(s.in_force.nodes) == 2 and node == min(entry.id for entry in s.in_force.nodes):
         return False

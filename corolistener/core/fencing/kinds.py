@@ -35,7 +35,7 @@ class Proof:
     def timeout_ms(self, known: Known, timing: Timing) -> int | None:
         """Return how long (ms) after a node's loss this proof becomes valid by timeout alone; None if it has no timeout.
 
-        The lost node uses the same timeout to decide when to destroy its suspended instances (heartbeat-disk.md#image-locks).
+        The lost node uses the same timeout to decide when to destroy its suspended instances (core/vms/abandonment).
         """
         return None
 

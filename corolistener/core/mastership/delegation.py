@@ -1,4 +1,4 @@
-"""Decides whether the service (the VM manager) or the planner relocates the VMs of lost nodes (docs/coming-from/vmmanager.md).
+"""Decides whether the service (the VM manager) or the planner relocates the VMs of lost nodes.
 
 With `[service] relocate`, the master does not plan relocations. The manager chooses the new nodes, in two ways. If it starts
 without the relocated lock, it starts the VMs of lost nodes with libvirt, whose hook asks the daemon. And while VMs of nodes

@@ -433,7 +433,7 @@ class Group:
         return [self._hello_overdue_at(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
 
     def _hello_overdue_at(self, hello_ms: int) -> Instant:
-        """Return when a missing Hello is overdue. corosync may have held all of them back (lease.md#synchronisation)."""
+        """Return when a missing Hello is overdue. corosync may have held all of them back (daemon/ring/synchronisation)."""
         return Instant(max(self.round_since + hello_ms, self.own_hello_at + hello_ms // 4))
 
     def silence_deadlines(self, lease_ms: int, last: Instant) -> list[Instant]:

@@ -3,7 +3,7 @@ layers.
 
 Membership needs these values because a heartbeat acknowledges the stored ledger version, and quorum is checked against
 corosync.conf. The ledger and corosync.conf belong to higher layers. All values are read-only, and mypy checks that the objects
-of the higher layers provide them (daemon.md#rooms).
+of the higher layers provide them (core).
 """
 
 from collections.abc import Mapping, Set

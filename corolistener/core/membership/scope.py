@@ -1,4 +1,4 @@
-"""The data that the package `membership` owns, and the data that it may read (daemon.md#rooms)."""
+"""The data that the package `membership` owns, and the data that it may read."""
 
 from dataclasses import dataclass, field
 

@@ -158,12 +158,12 @@ SEND_MOST_MS = 1000
 FEED_MOST_MS = 500
 """The longest time between two feeds. A restart of the daemon has the rest of the watchdog's timeout."""
 LEASE_SLACK_MS = 500
-"""The shortest lease is the time for one membership change, two heartbeats, and this margin (proofs.md, "The numbers")."""
+"""The shortest lease is the time for one membership change, two heartbeats, and this margin."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Durations in ms. Most have the name of their setting in `[fencing]`. safety.md explains the values."""
+    """Durations in ms. Most have the name of their setting in `[fencing]`. corolistener.toml(5) explains them."""
 
     heartbeat_ms: int = 500
     lease_ms: int = 5130

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 class Memo:
     """Stores the inputs of a computation's last run, to detect changes. The inputs must not be modified in place.
 
-    Several inputs form a NamedTuple (daemon.md#memos). A journal restores it as a plain tuple, so only compare `inputs`.
+    Several inputs form a NamedTuple. A journal restores it as a plain tuple, so only compare `inputs`.
     """
 
     inputs: object = None

@@ -1,4 +1,4 @@
-"""The values of xapi mode, in which corolistener is the cluster stack of xapi (docs/coming-from/xapi.md)."""
+"""The values of xapi mode, in which corolistener is the cluster stack of xapi (docs/coming-from/vmmanager-cman-xen.md#xapi)."""
 
 from dataclasses import dataclass
 from enum import Enum, IntEnum

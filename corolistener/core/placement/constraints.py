@@ -1,7 +1,7 @@
 """The constraints that exclude nodes for VMs. Each is a class; CONSTRAINTS is the list that a plan uses.
 
 To add a constraint, add a class here and an `Obstacle` with its text (core/placement/obstacles). Also add a key to the settings
-or to the VM policy, so that operators can set the constraint. Store new per-VM data in `Vm.later` (ledger.md#rows).
+or to the VM policy, so that operators can set the constraint. Store new per-VM data in `Vm.later` (core/model/later).
 Then list the obstacle in `PERMANENT`, or count it in core/placement/reserve.
 """
 

@@ -1,4 +1,4 @@
-"""Nodes, votes and quorum in the form that cman reported them (docs/coming-from/cman.md). Data only, without formatting."""
+"""Nodes, votes and quorum in the form that cman reported them. Data only, without formatting."""
 
 from dataclasses import dataclass
 from enum import Enum

@@ -1,5 +1,4 @@
-"""Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety rule 3;
-configuration.md#votes).
+"""Plans the commands `expected`, `votes` and `kill` so that they obey the majority rule (safety rule 3).
 
 Each configuration transaction adds or removes only one vote. Then every majority before a step shares a node with every
 majority after it. The functions refuse a request by raising RequestRefused.

@@ -1,4 +1,4 @@
-"""Activates a VM's volumes only where the VM runs (`[vms] activation`; docs/reference/storage.md#volumes-of-lvm).
+"""Activates a VM's volumes only where the VM runs (`[vms] activation`; docs/guide/storage.md#volumes-of-lvm).
 
 Every member reports its active volumes, and announces an activation before it begins. A node activates a volume, and starts its
 VM, only while no other node has it active. The exception is the source of a live migration. A lost node counts by its last

@@ -91,7 +91,7 @@ class Instances:
     looked: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass."""
     swept: Memo = field(default_factory=Memo)
-    """The inputs of the last reconcile pass that examined all instances (daemon.md#bursts)."""
+    """The inputs of the last reconcile pass that examined all instances (core/pass_gate)."""
     explained: int = -1
     """The part of `turn` that this pass has seen, or that concerns only `restless`. Any other increase concerns all."""
     restless: set[VmName] = field(default_factory=set)

@@ -1,1 +1,1 @@
-"""xapi mode: the stages of this host, the liveset, the master lock, and the health of xapi (docs/coming-from/xapi.md)."""
+"""xapi mode: the stages of this host, the liveset, the master lock, and the health of xapi (vmmanager-cman-xen.md#xapi)."""

@@ -1,4 +1,4 @@
-"""Sets up the handlers for the requests that replace cman_tool (docs/coming-from/cman.md)."""
+"""Sets up the handlers for the requests that replace cman_tool (docs/coming-from/vmmanager-cman-xen.md#cman)."""
 
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.requests.debugging import Debugging

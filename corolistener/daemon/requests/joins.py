@@ -1,4 +1,4 @@
-"""Checks machines that run `corolistener join`, and adds them to the nodelist (configuration.md#join).
+"""Checks machines that run `corolistener join`, and adds them to the nodelist.
 
 If joining would harm the cluster or the machine, the request is refused before anything changes. The error message explains how
 to fix the problem. This module also removes nodes that have left with `corolistener leave --remove`.

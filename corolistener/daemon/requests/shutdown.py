@@ -1,6 +1,6 @@
 """The staged shutdown of this node: local programs vote, the node leaves gracefully, and corosync stops.
 
-A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: cman.md.
+A shutdown is started by the `leave` request or by `corosync-cfgtool -H`. Rules: vmmanager-cman-xen.md#cman.
 
 corosync's own vote counts a repeated yes twice, takes a no from any connection, and does not announce a cancellation. So the
 daemon registers as one voter, and holds its own vote among its clients. No safety rule depends on it, so it is outside the

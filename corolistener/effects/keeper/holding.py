@@ -138,7 +138,7 @@ class Turns:
 
     def _check_for_old_daemons(self, events: list[cpg.Value]) -> None:
         """Ask corosync whether a daemon without holds may run in this ring. Ask only when a beat of this keeper is back,
-        because corosync hardly synchronises then (lease.md#synchronisation).
+        because corosync hardly synchronises then (daemon/ring/synchronisation).
 
         That is enough: an older daemon that joins later counts its timeouts from after the sending of that beat.
         """

@@ -1,4 +1,4 @@
-"""The cluster's certificate authorities (CAs), and the certificates that they issue (configuration.md#certificates).
+"""The cluster's certificate authorities (CAs), and the certificates that they issue.
 
 A CA's private key is derived from the key that the nodes share, and is stored nowhere. So every node can issue its own
 certificate, and a new shared key means new CAs. This module is imported late, because `cryptography` is large.

@@ -1,4 +1,4 @@
-"""Performs the steps of a key rotation (`config keygen --rotate`) on one node (configuration.md#rotation). Blocks.
+"""Performs the steps of a key rotation (`config keygen --rotate`) on one node. Blocks.
 
 Every step is idempotent, and stores its result on disk, so a rotation can be resumed after any crash. All nodes finish a step
 before any node starts the next step. So each node always accepts the key and the certificate that any other node uses.

@@ -125,7 +125,7 @@ def exclusively_written_images(text: bytes, pools: Mapping[str, str]) -> list[st
 def storages_without_locks(
     kind: Kind, declared: Collection[str], pools: Mapping[str, str], mirrored: bool = False
 ) -> frozenset[str]:
-    """Return the declared storages without locks between nodes (heartbeat-disk.md#image-locks). In doubt, a storage locks.
+    """Return the declared storages without locks between nodes (core/vms/abandonment). In doubt, a storage locks.
 
     Only local files are read, so nothing hangs with a storage. `mirrored`: True if the cluster uses mirrors.
     """

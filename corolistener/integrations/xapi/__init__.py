@@ -1,4 +1,4 @@
-"""The programs that xapi runs from its directory of cluster stacks (docs/coming-from/xapi.md).
+"""The programs that xapi runs from its directory of cluster stacks (docs/coming-from/vmmanager-cman-xen.md#xapi).
 
 | program | what it does | exit codes besides 0 |
 |---|---|---|

@@ -62,7 +62,7 @@ SHARES = (0.8, 0.8, 0.4, 0.15, 0.07)
 appear only if the same kind of fault occurs three times in a row. That is unlikely with all seventy kinds enabled, but likely
 with only a few."""
 TIMINGS = ((500, 5130), (500, 5130), (500, 5130), (200, 3000), (1000, 8000))
-"""Pairs of heartbeat_ms and lease_ms that safety.md allows."""
+"""Pairs of heartbeat_ms and lease_ms that the settings allow."""
 RECONCILE_MS = (90_000, 15_000, 5000, 1000)
 START_GRACE_MS = (60_000, 20_000, 20_000, 5000)
 CONDITIONAL = 0.25

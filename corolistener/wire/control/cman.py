@@ -1,4 +1,4 @@
-"""Parses the requests that change votes, kill a node or shut a node down (docs/coming-from/cman.md).
+"""Parses the requests that change votes, kill a node or shut a node down (docs/coming-from/vmmanager-cman-xen.md#cman).
 
 Each parser raises RequestRefused `bad-request` if an argument is invalid.
 """

@@ -150,7 +150,6 @@ def test_who_has_left_does_not_count() -> None:
 
 
 def test_the_sums_with_corosyncs_timers() -> None:
-    # These values come from the example in safety.md.
     cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980}
     texts = [finding.text for finding in ring.check_lease_times(found(cmap=cmap))]
     assert texts[0].startswith("5130 ms (token 1650 + consensus 1980 + 2 * heartbeat 500 + 500, timers of corosync)")

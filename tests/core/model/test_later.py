@@ -1,4 +1,4 @@
-"""A node keeps the data that a later version has added to a VM (ledger.md#rows)."""
+"""A node keeps the data that a later version has added to a VM (core/model/later)."""
 
 from dataclasses import replace
 

@@ -59,7 +59,7 @@ def diverge(old: Node, new: Node, rows: int) -> None:
 
 
 def rows_kept(node: Node, path: str, table: str = "rows") -> str:
-    """Start a server on kept data, as docs/reference/database.md says, and count the rows."""
+    """Start a server on kept data, as docs/reference/service.md#set-up-the-database says, and count the rows."""
     pg_ctl = f"/usr/lib/postgresql/{debian.VERSION}/bin/pg_ctl -D {path}/data -s"
     options = f"-c config_file={ETC}/postgresql.conf -c data_directory={path}/data -c port=5433 -c primary_conninfo="
     owner(node, f"{pg_ctl} start -l /tmp/kept.log -o '{options} -c external_pid_file=/tmp/kept.pid -c listen_addresses='")

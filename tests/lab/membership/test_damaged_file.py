@@ -1,5 +1,5 @@
 """corosync loads a corosync.conf that only one node has. That node gives way, and no healthy node pays
-(configuration.md#reloads)."""
+(confchange/majority)."""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Xen through libvirt's driver libxl (docs/coming-from/xen.md).
+"""Xen through libvirt's driver libxl (docs/coming-from/vmmanager-cman-xen.md#xen).
 
 Safety rule 35, ask Xen: With Xen, the state of an instance is what Xen reports. Every read and every suspend asks `xl`, between
 two equal answers of libvirt about the guest's state and job.
