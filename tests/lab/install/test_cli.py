@@ -352,9 +352,12 @@ def test_misuse(seed: Cluster, words: list[str], code: int, said: str) -> None:
     assert status(node)["config"]["version"] == 1
 
 
-def test_not_root(seed: Cluster) -> None:
-    """Commands that need root say so in one line. The others work."""
-    node = seed.node(8)
+def test_not_root(make_cluster: MakeCluster) -> None:
+    """Commands that need root say so in one line. The others work.
+
+    On the shared cluster, a test deletes corosync.conf. The daemon may then save a copy that only root can read.
+    """
+    node = up(make_cluster, settings=FENCING).node(8)
     put(node, node.corosync_conf)
     for words in (["status"], ["-l"], ["config", "push", "/tmp/new.conf"], ["node", "edit", "2", "--name", "x"]):
         assert "permission denied" in refused(node, *words, user="nobody")
