@@ -211,13 +211,14 @@ def prompt(question: str) -> str:
         raise session.no_answer_error() from None
 
 
-def vm_plan_lines() -> list[str]:
+def vm_plan_lines(may_be_qemu: bool = True) -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
-    return [
-        f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
-        f"with QEMU, set migration_host in {migration_host.CONF} unless you have set it",
-        f"install libvirt's hook in {hooks.DIRECTORY}, and restart libvirt",
+    lines = [
+        f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port"
     ]
+    if may_be_qemu:
+        lines.append(f"with QEMU, set migration_host in {migration_host.CONF} unless you have set it")
+    return [*lines, f"install libvirt's hook in {hooks.DIRECTORY}, and restart libvirt"]
 
 
 def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
@@ -226,7 +227,7 @@ def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
     - `vms`: the hypervisor's URI, if this machine has VMs to manage.
     - `corosync`: True if corosync will be restarted along with the daemon.
     """
-    lines = vm_plan_lines() if vms else []
+    lines = vm_plan_lines(may_be_qemu=hypervisor_kind_of(vms) is QEMU) if vms else []
     lines += vmmanager_link.plan_lines()
     if not systemd.is_running():
         what = "corosync and corolistener" if corosync else "corolistener"
