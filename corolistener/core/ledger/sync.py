@@ -1,7 +1,7 @@
 """Which nodes are in sync with the ledger, so that half of a cluster can go on alone.
 
-Safety rule 25, a half goes on alone: Half of the votes goes on alone only with a proof about each missing node, and only if it
-is *current*: it knows that the other half has not gone on without it.
+Safety rule 25, a half goes on alone: Half of the votes goes on alone only with a proof about each missing node that is not
+held, and only if it is *current*: it knows that the other half has not gone on without it.
 
 While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
 if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them

@@ -1,7 +1,7 @@
 """The gate of all voluntary moves: whether the cluster is calm, and has been so for the hold-off.
 
 Safety rule 37, voluntary moves: A voluntary move never restarts a VM, breaks a rule or competes with a recovery, and no VM
-swings. Each move improves one goal of the planner, and harms no earlier one.
+moves back and forth. Each move improves one goal of the planner, and harms no earlier one.
 """
 
 from typing import NamedTuple
