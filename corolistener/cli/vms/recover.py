@@ -107,7 +107,8 @@ def _describe_recovery(status: Status, found: Recovery) -> str:
         f"  count as off, and take the votes of: {gone}",
         f"  go on with: {_join_node_names(status, found['members'])}",
         f"  continue the ledger of {source}, version {found['ledger']}",
-        f"  restart these VMs: {vm_text.join_words(found['vms']) or 'none'}",
+        f"  restart the VMs that this ledger places on {gone}: {vm_text.join_words(found['vms']) or 'none'}",
+        "  start every other VM that should run and does not",
         "this may be lost:",
     ]
     if not (status["quorate"] and status["ledger"]["open"] and status["ledger"]["committed"]):

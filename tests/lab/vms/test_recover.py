@@ -1,6 +1,7 @@
 """`recover --without` on real nodes: a majority is gone, and the operator lets the rest go on (safety rule 30)."""
 
 import json
+import re
 from functools import partial
 
 import pytest
@@ -89,7 +90,7 @@ def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
         assert "need --without" in refused(n3, "recover", "--yes", status=2)
         unconfirmed = n3.cli("recover", "--without", "1,2", check=False)
         assert (unconfirmed.returncode, "add --yes" in unconfirmed.stderr) == (1, True)
-        assert "restart these VMs: web" in unconfirmed.stdout
+        assert re.search(r"restart the VMs that this ledger places on .+: web", unconfirmed.stdout)
         assert not status(n3)["quorate"]
 
         n2.power_on()
