@@ -157,7 +157,7 @@ ON_REAL_MACHINES = {
     "^operations: n1# (sed|corolistener config (show|diff|push))": "lab/pages/test_operations_page.py",
     "^operations: n1# corolistener (why master|node edit n2 --priority)": "lab/pages/test_operations_page.py",
     "^operations: n1# (virsh|corolistener (node edit|config keygen))": "lab/install/test_manual.py",
-    "^operations: # corolistener config keygen --tls": "lab/pages/test_install_page.py",
+    "^(operations|vms): # corolistener config keygen --tls": "lab/pages/test_install_page.py",
     "^operations: # corolistener config qdevice": "lab/install/test_qdevice.py",
     "^operations: n.# (apt-get|systemctl|corolistener (node add|join))|# corolistener leave": "lab/install/test_manual.py",
     r"\[versions-differ\]": "lab/install/test_manual.py",

@@ -37,6 +37,8 @@ url = "sqlite:///{root}/store.db"
 VM_NAMES = {"db": "web", "www": "web"}
 TO_SIMULATOR = VM_NAMES | {"mirror remove db": "mirror remove data", "192.0.2": "172.31.224"}
 TO_PAGE = {"VMmanager": "lab", "172.31.224": "192.0.2"}
+CHANGES_THIS_MACHINE = r"# corolistener (init|join|import|leave|hooks install|config (pull|keygen(?! --rotate)))"
+"""These commands write to /etc without a daemon, so the simulator cannot stand in for their host."""
 READS_HISTORY = "# corolistener (events|incident|top|why)"
 
 
@@ -118,6 +120,7 @@ def result_or_traceback(*arguments) -> Result | str:
 
 @pytest.mark.parametrize(("command", "cluster"), cases())
 def test_a_command(command: Command, cluster: str, tmp_path: Path) -> None:
+    assert not command.matches(CHANGES_THIS_MACHINE), "name its test in ON_REAL_MACHINES of situations.py"
     situation = situation_of(command)
     site = None if command.matches(READS_HISTORY) else healthy_site(cluster, situation.home)
     result = forked(partial(result_or_traceback, site, command, cluster, tmp_path))
