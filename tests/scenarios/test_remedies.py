@@ -17,6 +17,7 @@ ONCE_WRONG = [
     "three: n1 drained, n1 daemon-dies, n2 dies",
     "pair-mirrored: n1 disk-fails, n2 daemon-dies, n2 dies",
     "third-mirrored: n1 dies, +n3 daemon-dies",
+    "pair-mirrored: n1 dies, +nas-long",
 ]
 DISK = "/var/lib/libvirt/images/db.qcow2"
 
