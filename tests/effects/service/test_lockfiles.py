@@ -227,10 +227,10 @@ def test_a_racing_stranger_does_not_win(tmp_path, kind, exchange, monkeypatch):
     program = (
         "import os, sys\n"
         "name, kind = sys.argv[1:]\n"
-        "print(flush=True)\n"
-        "for _ in range(3_000_000):\n"
+        "for turn in range(3_000_000):\n"
         "    try: os.mkdir(name) if kind == 'mkdir' else os.close(os.open(name, os.O_CREAT | os.O_EXCL))\n"
         "    except OSError: pass\n"
+        "    if turn == 0: print(flush=True)\n"  # on a busy machine, only this first win is certain
     )
     racer = subprocess.Popen([sys.executable, "-c", program, str(tmp_path / NAME), kind], stdout=subprocess.PIPE)
     assert racer.stdout is not None
