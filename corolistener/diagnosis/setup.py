@@ -39,7 +39,7 @@ def _settings_unusable(answers: Answers, names: Names) -> Iterator[Fault]:
     "settings-differ",
     WARNING,
     meaning="A setting that must match differs between members.",
-    remedy="Use `corolistener settings set`.",
+    remedy="Use `corolistener settings set KEY=VALUE`.",
 )
 def _settings_differ(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["differences"]:
