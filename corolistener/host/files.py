@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from corolistener.errors import EffectError
+
 
 @dataclass(frozen=True, slots=True)
 class Owner:
@@ -116,3 +118,12 @@ def add_path_to_errors(path: Path) -> Iterator[None]:
 def describe_error(error: OSError, path: Path) -> str:
     """Return an error message with the file name and the system's reason. Uses `path` if the error has no file name."""
     return f"{error.filename or path}: {error.strerror or error}"
+
+
+def rewrite_conf(conf: Path, text: bytes, owner: Owner) -> None:
+    """Replace another program's configuration file atomically. A symlink stays. Raises EffectError."""
+    path = conf.resolve()
+    try:
+        write_atomically(path, text, owner, path.with_name(f".{path.name}.new"))
+    except OSError as error:
+        raise EffectError("write", describe_error(error, path)) from None

@@ -59,7 +59,7 @@ def find_conflicting_filter() -> Path | None:
 def add() -> None:
     """Append the filter. LVM merges sections that have the same name. Raises EffectError."""
     text, owner = _read_text_and_owner(CONF)
-    _write_local_conf(text + LINES, owner)
+    files.rewrite_conf(CONF, text + LINES, owner)
 
 
 def remove() -> bool:
@@ -67,7 +67,7 @@ def remove() -> bool:
     text, owner = _read_text_and_owner(CONF)
     before, found, after = text.partition(LINES)
     if found:
-        _write_local_conf(before + b"\n" + after if after else before, owner)
+        files.rewrite_conf(CONF, before + b"\n" + after if after else before, owner)
     return bool(found)
 
 
@@ -97,11 +97,3 @@ def _read_text_and_owner(path: Path) -> tuple[bytes, files.Owner]:
     except OSError as error:
         raise EffectError("read", files.describe_error(error, path)) from None
     return b"", files.Owner(0o644)
-
-
-def _write_local_conf(text: bytes, owner: files.Owner) -> None:
-    path = CONF.resolve()
-    try:
-        files.write_atomically(path, text, owner, path.with_name(f".{path.name}.new"))
-    except OSError as error:
-        raise EffectError("write", files.describe_error(error, path)) from None

@@ -56,7 +56,7 @@ def update(ring_address: str) -> tuple[bool, str]:
     else:
         message = f"Cockpit's migrations to this host need DNS, unless you set migration_host in {CONF}"
     if text != before:
-        _write_conf(text, owner)
+        files.rewrite_conf(CONF, text, owner)
     return text != before, message
 
 
@@ -65,7 +65,7 @@ def remove() -> bool:
     if not is_ours():
         return False
     text, owner = _read_text_and_owner()
-    _write_conf(_without_our_lines(text), owner)
+    files.rewrite_conf(CONF, _without_our_lines(text), owner)
     return True
 
 
@@ -112,11 +112,3 @@ def _read_text_and_owner() -> tuple[bytes, files.Owner]:
     except OSError as error:
         raise EffectError("read", files.describe_error(error, CONF)) from None
     return text, files.owner_of(look)
-
-
-def _write_conf(text: bytes, owner: files.Owner) -> None:
-    path = CONF.resolve()
-    try:
-        files.write_atomically(path, text, owner, path.with_name(f".{path.name}.new"))
-    except OSError as error:
-        raise EffectError("write", files.describe_error(error, path)) from None
