@@ -348,3 +348,8 @@ def test_a_unit_may_be_installed_later(typed):
     assert got.status == 0
     assert "unit no-such-unit" in got.out
     assert "this machine has no unit no-such-unit.service yet" in got.err
+
+
+@pytest.mark.parametrize(("uri", "is_named"), [("qemu:///system", True), ("xen:///system", False)])
+def test_only_a_qemu_host_plans_to_edit_qemu_conf(uri: str, is_named: bool) -> None:
+    assert any("qemu.conf" in line for line in steps.start_plan_lines(uri)) == is_named
