@@ -3,7 +3,7 @@
 from corolistener.core.fencing import holds, side
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
-from corolistener.core.membership import presence, votes
+from corolistener.core.membership import cluster_identity, presence, votes
 from corolistener.core.membership.verdict import Acts, Need, NeedsOperator, Verdict, Wait, Waits
 from corolistener.ids import Instant
 
@@ -56,7 +56,9 @@ def _describe_operator_need(s: FencingScope, found: NeedsOperator) -> str:
     unvoted = s.quorum.exclusive and not s.quorum.device
     voter = "the heartbeat disk" if s.local_file.cluster.arbiter else "the quorum device"
     return {
-        Need.COROSYNC: "corosync does not run with this cluster's corosync.conf; run `corolistener check`",
+        Need.COROSYNC: "corosync does not run with this cluster's corosync.conf; run `corolistener check`"
+        if cluster_identity.describe_mismatch(s)
+        else "the daemon is not connected to corosync; if that lasts, run `corolistener check`",
         Need.REMOVED: "the other nodes have removed this node; run `corolistener leave --forget`, and join again",
         Need.TOO_FEW: f"too few nodes are present; start {names}, or repair the network",
         Need.NO_VOTE: f"{voter} does not vote for this node, and {unknown}" if unvoted else unknown,

@@ -92,6 +92,15 @@ def test_a_failover_ends_when_the_verdict_says_and_advises_nothing():
     assert status(teller, 2)["verdict"]["state"] == "acts"
 
 
+def test_a_daemon_without_corosync_does_not_blame_corosync_conf():
+    """A host is in this state for some seconds of each boot."""
+    teller = cluster("nodes 3", "watchdog=off")
+    teller.play(["corosync-stop n1", "advance 1s"])
+    found = status(teller, 1)["verdict"]
+    assert found["why"] == "corosync"
+    assert found["text"] == "the daemon is not connected to corosync; if that lasts, run `corolistener check`"
+
+
 def test_the_countdown_of_a_half_lasts_until_the_other_half_has_given_up():
     teller = cluster(PAIR, "watchdog=60s proofs=suspend,watchdog")
     teller.play(["kill n1", "advance 30s"])
