@@ -10,7 +10,7 @@ import pytest
 from broken_programs import FILTERS, break_programs, in_each_way
 from released import trees
 
-from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
+from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE, PROTOCOL
 
 CHECKOUT = Path(__file__).parents[1]
 HOOK = CHECKOUT / "vmmgr_hooks/libvirt/qemu"
@@ -132,12 +132,10 @@ def test_a_host_that_an_old_daemon_has_cost_its_lease_is_upgraded(tmp_path, kind
 
 
 @each_package
-def test_the_oldest_member_is_the_last_release_for_the_daemon_and_the_packages(tmp_path, kind):
-    """This fails when a release is added to tests/released, until the floor is raised (CONTRIBUTING.md#releases)."""
-    page = (CHECKOUT / "docs/reference/compatibility.md").read_text()
-    rows = re.findall(r"(?m)^\| ([\d.]+), commit `(\w+)` \| (\d+) ", page)
-    levels = {version: int(level) for version, commit, level in rows if commit in trees.RELEASES}
-    assert max(levels.values()) == OLDEST_MEMBER
+def test_the_oldest_member_has_the_previous_level_for_the_daemon_and_the_packages(tmp_path, kind):
+    """This fails when a released protocol level is left, until the floor is raised (CONTRIBUTING.md#a-new-protocol-level)."""
+    levels = {each.version: each.level for each in trees.numbered_releases()}
+    assert max(level for level in levels.values() if level < PROTOCOL) == OLDEST_MEMBER == trees.previous_level()
     assert next(version for version, level in levels.items() if level == OLDEST_MEMBER) == OLDEST_RELEASE
     for version, level in levels.items():
         of_host = start_upgrade(tmp_path / version / "host", kind, version)

@@ -7,22 +7,49 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import NamedTuple
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
+PAGE = CHECKOUT / "docs/reference/compatibility.md"
 RELEASES = sorted(each.parent.name for each in HERE.glob("*/surface.txt"))
 """The commits that count as released. Each has a directory of what it wrote."""
 
 
-def numbered_releases() -> list[str]:
-    """Return the commits of the releases that have a version, oldest first."""
-    page = (CHECKOUT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
-    return re.findall(r"(?m)^\| [\d.]+, commit `(\w+)`", page)
+class Release(NamedTuple):
+    version: str
+    commit: str
+    level: int
+
+
+def numbered_releases() -> list[Release]:
+    """Return the releases that have a version, oldest first."""
+    rows = re.findall(r"(?m)^\| ([\d.]+), commit `(\w+)` \| (\d+) ", PAGE.read_text(encoding="utf-8"))
+    return [Release(version, commit, int(level)) for version, commit, level in rows]
 
 
 def last_release() -> str:
-    """Return the commit of the newest release."""
-    return numbered_releases()[-1]
+    """Return the commit of the newest release. It may have today's protocol level."""
+    return numbered_releases()[-1].commit
+
+
+def previous_level() -> int:
+    """Return the highest released protocol level below today's.
+
+    It reads the page, because this module also runs with the code of earlier releases.
+    """
+    (today,) = re.findall(r"(?m)^\| in development \| (\d+) ", PAGE.read_text(encoding="utf-8"))
+    return max(each.level for each in numbered_releases() if each.level < int(today))
+
+
+def oldest_member() -> str:
+    """Return the commit of the oldest release that may be a member."""
+    return next(each.commit for each in numbered_releases() if each.level == previous_level())
+
+
+def last_refused_release() -> str:
+    """Return the commit of the newest release that is too old to be a member."""
+    return [each.commit for each in numbered_releases() if each.level < previous_level()][-1]
 
 
 def tree(commit: str) -> Path | None:

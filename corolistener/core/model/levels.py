@@ -17,7 +17,7 @@ FIRST = 1
 PROTOCOL = 10
 """The highest protocol level that this version supports."""
 OLDEST_MEMBER = 9
-"""The lowest protocol level that a member may have: that of the previous release (safety rule 57)."""
+"""The lowest protocol level that a member may have: that of the last release below `PROTOCOL` (safety rule 57)."""
 OLDEST_RELEASE = "0.7.0"
 """The first release with the level `OLDEST_MEMBER`."""
 REFUSES_SINCE = 10

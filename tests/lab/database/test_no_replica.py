@@ -5,7 +5,7 @@ import subprocess
 from typing import Any
 
 import pytest
-from released.trees import last_release, tree
+from released.trees import oldest_member, tree
 
 from lab import debian_postgres as debian
 from lab.cluster import Node, wait_for
@@ -72,7 +72,7 @@ def test_the_upgrade_mends_a_cluster_that_serves_without_its_database(make_clust
     if (release := tree("bd7c233d")) is None:
         pytest.skip("this checkout lacks the release")
     subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
-    last = tree(last_release())
+    last = tree(oldest_member())
     for each in (release, last):
         if not (each / ".venv").exists():
             (each / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from released.trees import last_release, tree
+from released.trees import oldest_member, tree
 
 from lab.fencing.test_hold import FENCING, holds, keepers, lose_daemons, whole
 from lab.install.test_everyday import shell
@@ -124,7 +124,7 @@ def test_an_older_keeper_holds_beside_newer_ones_and_its_vms_wait() -> None:
     with cluster("db", release=release) as made:
         n1, _, n3 = made.on
         older = keepers(n3)
-        for next_release in (tree(last_release()), None):
+        for next_release in (tree(oldest_member()), None):
             for node in made.on:
                 node.cli("prepare-restart")
                 node.stop_daemon()

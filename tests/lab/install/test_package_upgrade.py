@@ -34,7 +34,7 @@ def test_no_vm_notices_an_upgrade_from_the_last_release(rack, package, package_o
 
 
 def test_a_release_is_not_skipped_and_the_way_through_it_pauses_no_vm(rack, package, package_of):
-    skipping, last = map(package_of, trees.numbered_releases()[-2:])
+    skipping, last = package_of(trees.last_refused_release()), package_of(trees.oldest_member())
     first, second = hosts = rack.add_hosts(2, "vms")
     found_cluster(hosts, skipping, vms=True)
     with rack.vm_witness() as witness:
@@ -59,7 +59,7 @@ def test_a_release_is_not_skipped_and_the_way_through_it_pauses_no_vm(rack, pack
 
 def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(rack, package, package_of):
     first, second, late = hosts = rack.add_hosts(3, "vms")
-    found_cluster(hosts, package_of(trees.numbered_releases()[-2]), vms=True)
+    found_cluster(hosts, package_of(trees.last_refused_release()), vms=True)
     with rack.vm_witness() as witness:
         start_vm(rack, first, "web")
         start_vm(rack, late, "db")
@@ -73,7 +73,7 @@ def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(
         late.power_on()
         wait_for(lambda: status(late)["version"], "the old daemon runs")
         assert "do not stop the daemon" in refusal_of(late, package)
-        upgraded(late, package_of(trees.last_release()), hosts=3)
+        upgraded(late, package_of(trees.oldest_member()), hosts=3)
         upgraded(late, package, hosts=3)
         wait_for(lambda: [members(host) for host in hosts] == [3, 3, 3], "all hosts are members")
         assert len({status(host)["version"] for host in hosts}) == 1

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from released.trees import last_release, tree
+from released.trees import oldest_member, tree
 
 from lab import disk as lab_disk
 from lab import pairs
@@ -73,8 +73,8 @@ def boot_beside(made: Vms, old: list[Node], members: list[Node], home: Node) -> 
 
 
 def upgrade_as_status_says(made: Vms, node: Node) -> None:
-    """Restart the daemon as the last release, and then as this version. Each must join."""
-    for release in (built(last_release()), None):
+    """Restart the daemon as the oldest release that may be a member, and then as this version. Each must join."""
+    for release in (built(oldest_member()), None):
         restart_as(release, node)
         await_members(*made.cluster.nodes)
 

@@ -1,4 +1,4 @@
-"""A cluster with VMs is upgraded: node by node from the last release, and cold from each release."""
+"""A cluster with VMs is upgraded: node by node from the previous protocol level, and cold from each release."""
 
 import json
 import sys
@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from released.trees import HERE, RELEASES, last_release, numbered_releases, tree
+from released.trees import HERE, RELEASES, last_refused_release, oldest_member, tree
 
 import corolistener
 from lab.machine import CHECKOUT
@@ -17,7 +17,7 @@ from lab.waiting import wait_for
 
 FIRST, SECOND = "fcaa2b9", "8fce17c4"
 """They have no shared settings, and the first has no event store."""
-IN_GATE = numbered_releases()[-2]
+IN_GATE = last_refused_release()
 SHARED_KEYS = ("vms.hold_off_s", "cluster.self_check_s")
 """Releases up to 0.7.0 store the second behind a mark."""
 
@@ -28,7 +28,7 @@ def built(commit: str) -> Path:
 
 @pytest.fixture
 def previous(machine_can: None) -> Path:
-    return built(last_release())
+    return built(oldest_member())
 
 
 def cluster_of(release: Path):

@@ -154,8 +154,8 @@ class NolockRecipe(Recipe):
 
 
 class MixedRecipe(Recipe):
-    """The checkout makes the cluster, and a host with the last release joins it."""
+    """The checkout makes the cluster, and a host with the previous protocol level joins it."""
 
     def _boot(self) -> None:
-        copy_product(trees.tree(trees.last_release()), self.lab.directory / "product-n2")
+        copy_product(trees.tree(trees.oldest_member()), self.lab.directory / "product-n2")
         super()._boot()

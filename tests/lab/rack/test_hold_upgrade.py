@@ -1,9 +1,9 @@
-"""The README's pair goes from the last release to this package and back."""
+"""The README's pair goes from the previous protocol level to this package and back."""
 
 import shutil
 import time
 
-from released.trees import last_release
+from released.trees import oldest_member
 
 from corolistener.core.model.levels import OLDEST_RELEASE
 from lab import packages
@@ -42,7 +42,7 @@ def back_from_a_broken_package(rack):
 
 
 def test_an_upgrade_keeps_the_hold_and_the_way_back_stays_open(package, tmp_path):
-    former = packages.build(tmp_path, last_release())
+    former = packages.build(tmp_path, oldest_member())
     with Recipe(former) as rack:
         offer(rack, package)
         shutil.copy(former, rack.lab.directory / "former.deb")

@@ -1,4 +1,4 @@
-"""A mirrored pair goes from 0.6.0 over the last release to this package under writing guests.
+"""A mirrored pair goes from 0.6.0 over the previous protocol level to this package under writing guests.
 
 It then survives what loses writes with 0.6.0.
 """
@@ -6,7 +6,7 @@ It then survives what loses writes with 0.6.0.
 import shutil
 
 import pytest
-from released.trees import last_release
+from released.trees import oldest_member
 
 from lab import packages
 from lab.rack.computer import RING, STORAGE
@@ -21,7 +21,7 @@ PERMITS = "find /run/corolistener-mirror -name '*.permit'"
 
 @pytest.fixture(scope="module")
 def upgraded(package, tmp_path_factory):
-    last = packages.build(tmp_path_factory.mktemp("last"), last_release())
+    last = packages.build(tmp_path_factory.mktemp("last"), oldest_member())
     with MirrorRecipe(packages.build(tmp_path_factory.mktemp("former"), FIRST_WITH_MIRRORS)) as rack:
         rack.found()
         story = Story(rack)

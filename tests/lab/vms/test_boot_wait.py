@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from released.trees import last_release, tree
+from released.trees import oldest_member, tree
 
 from lab import guest_agent
 from lab.install.test_upgrade import one_ledger, switch
@@ -64,7 +64,7 @@ def test_a_later_vm_starts_when_the_agent_connects_or_the_time_is_over() -> None
 
 
 def test_the_previous_release_keeps_the_boot_wait() -> None:
-    previous = tree(last_release()) or pytest.skip("this checkout has no history")
+    previous = tree(oldest_member()) or pytest.skip("this checkout has no history")
     with vms(fencing=PATIENT) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("db", n1)
