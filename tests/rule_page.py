@@ -19,6 +19,14 @@ INTRODUCTION = f"""\
 Each rule completes the [argument](safety.md), and prevents an error that real corosync, libvirt, QEMU or DRBD, or the
 simulator, can produce. Comments in the code and the [sabotages](testing.md#sabotages) name rules by these numbers.
 There is no rule {UNUSED}.
+
+| word | meaning |
+|---|---|
+| core | The part of the daemon that decides, without any input or output of its own. |
+| Hello | The message in which a daemon tells its state to the others, before they form a view. |
+| public link | A node's [link to its clients](../reference/service.md#the-public-link), as opposed to the ring's. |
+| bound | In xapi mode: the others may rely on this host's reset when it has no lease. |
+| generation | Of a VM: a counter that rises whenever it must boot again. In xapi mode: the `GenerationUUID` of xhad.conf. |
 """
 
 
