@@ -1,6 +1,6 @@
 """Keeps daemons that are too old to be members apart from the members.
 
-Safety rule 57, a daemon that is too old: A daemon from before the previous release is no member, and gets no lease and no
+Safety rule 57, a daemon that is too old: A daemon below the previous protocol level is no member, and gets no lease and no
 ledger from the members. Its node counts as one without a daemon.
 
 Such a daemon has no rule against newer ones. It takes part in each round of Hellos, and takes the members for its own view.
