@@ -101,6 +101,13 @@ def test_a_daemon_without_corosync_does_not_blame_corosync_conf():
     assert found["text"] == "the daemon is not connected to corosync; if that lasts, run `corolistener check`"
 
 
+def test_a_corosync_of_another_cluster_blames_corosync_conf():
+    teller = cluster("nodes 3", "watchdog=off")
+    recount = teller.w.daemons[1].pump.core.state.recount
+    recount.runs = replace(recount.runs, cluster="debian")
+    assert status(teller, 1)["verdict"]["text"].startswith("corosync does not run with this cluster's corosync.conf")
+
+
 def test_the_countdown_of_a_half_lasts_until_the_other_half_has_given_up():
     teller = cluster(PAIR, "watchdog=60s proofs=suspend,watchdog")
     teller.play(["kill n1", "advance 30s"])
