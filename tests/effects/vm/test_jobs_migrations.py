@@ -37,7 +37,7 @@ def log(monkeypatch):
 def inspect(log):
     with contextlib.closing(libvirt.open("test:///default")) as connection:
         domain = connection.createXML(XML)
-        yield lambda: inspect_domain(domain, RULES, "web")
+        yield lambda rules=RULES: inspect_domain(domain, rules, "web")
         domain.destroy()
 
 
@@ -55,6 +55,20 @@ def inspect(log):
 def test_a_harmful_option_is_not_followed(flag, words):
     write_status("booted", job(libvirt.VIR_MIGRATE_LIVE | flag))
     assert words in jobs.outgoing_migration("web").why
+
+
+@pytest.mark.parametrize(
+    ("flag", "refused"), [(0, True), (libvirt.VIR_MIGRATE_TLS, False), (libvirt.VIR_MIGRATE_TUNNELLED, False)]
+)
+def test_only_an_encrypted_migration_is_followed(inspect, flag, refused):
+    write_status("booted", job(libvirt.VIR_MIGRATE_LIVE | flag))
+    assert ("--tls" in inspect(Rules(VmSettings(migrate_tls=True), 1, {})).observed.job.why) is refused
+    assert "--tls" not in inspect().observed.job.why
+
+
+def test_a_tunnel_is_judged_when_it_is_connected():
+    write_status("booted", job(libvirt.VIR_MIGRATE_TUNNELLED).replace(" phase='begin3'", ""))
+    assert jobs.outgoing_migration("web", must_encrypt=True) is None
 
 
 def test_nor_are_options_that_libvirt_does_not_show():

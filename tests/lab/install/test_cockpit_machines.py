@@ -1,4 +1,4 @@
-"""What Cockpit's page "Virtual machines" asks of libvirt works on Debian hosts that have no DNS."""
+"""What users ask of libvirt, also through Cockpit's page "Virtual machines", on Debian hosts that have no DNS."""
 
 import pytest
 
@@ -16,7 +16,7 @@ COCKPIT = "--live --p2p --persistent --undefinesource"
 KEYGEN = ["corolistener", "config", "keygen", "--tls"]
 
 
-def migrate(source: Host, target: Host, flags: str = COCKPIT, name: str = "web", address: str = "") -> str:
+def migrate(source: Host, target: Host, flags: str = f"{COCKPIT} --tls", name: str = "web", address: str = "") -> str:
     """Return libvirt's error, or wait until the cluster has followed. --unsafe is needed because the lab's share is no NFS."""
     uri = f"qemu+tls://{address or target.address}/system"
     done = source.run(["virsh", "migrate", *flags.split(), "--unsafe", name, uri], check=False)
@@ -45,7 +45,8 @@ def test_migrate_needs_no_dns(rack: Cluster, package) -> None:
     original = first.path(QEMU_CONF).read_bytes()
     found_cluster(hosts, package, vms=True)
     start_vm(rack, first, "web")
-    assert migrate(first, second) == ""
+    assert "unencrypted" in migrate(first, second, COCKPIT)
+    assert migrate(first, second, f"{COCKPIT} --tunnelled") == ""
     assert migrate(second, first, "--live --tls") == ""
 
     pid = libvirt_pid(second)

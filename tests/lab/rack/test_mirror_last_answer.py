@@ -49,7 +49,7 @@ def arrived(story, by, before="true", instead="true"):
     peer.sh(f"systemd-run --collect --unit relay python3 /run/relay.py {shlex.join([before, instead])}")
     commands = {
         "cluster": f"corolistener vm migrate web --to {peer.name}",
-        "virsh": f"virsh migrate --live web {URI.format(address=peer.address())} tcp://{peer.address()}",
+        "virsh": f"virsh migrate --live --tls web {URI.format(address=peer.address())} tcp://{peer.address()}",
     }
     try:
         story.rack.wait_for(lambda: peer.succeeds(f"ss -ltn | grep :{last_answer.PORT}"), "the relay listens", LIMIT_S)

@@ -6,6 +6,7 @@ import shlex
 import subprocess
 
 import pytest
+from effects.vm.drivers.test_qemu_tls import certify
 
 from lab.hypervisor import domain_xml
 from lab.install.test_everyday import shell
@@ -135,6 +136,21 @@ def test_the_options_of_all_clients():
         wait_for(lambda: "generation=" not in n2.hypervisor.virsh("dumpxml", "--inactive", "passing"), "no label is defined")
         await_label(n2, "passing")
         assert not any(noted(node, code) for node in made.on for code in ("vm-failed", "vm-rogue", "vm-crashed"))
+
+
+def test_memory_does_not_travel_unencrypted(tmp_path):
+    """libvirt's own connection is plain TCP here, so a tunnel encrypts nothing."""
+    with vms(2, timers=TIMERS, fencing=FENCING, disk_faults=False, vms={"migrate_tls": True}) as made:
+        n1, n2 = made.cluster.nodes
+        certify([n1, n2], tmp_path)
+        start(made, "web")
+        for options in ("", COCKPIT):
+            line = refusal(n2, n1, options)
+            assert "unencrypted" in line
+            assert "migrate_tls" not in line
+        assert "unencrypted" in n2.hypervisor.ask(*words(n1, "--p2p --tunnelled")[:-1], timeout=120).stderr
+        migrate(n2, n1, "--tls")
+        ends(made, [n1], boots=1)
 
 
 def test_cockpits_call_to_libvirt_dbus():
