@@ -7,10 +7,12 @@ from dataclasses import replace
 
 import pytest
 
+from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import EditVm, MarkVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import Defined, InstanceChanged, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import Policy
+from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.ids import NodeId, VmName
@@ -310,5 +312,30 @@ def test_a_definition_of_the_same_vm_is_replaced_and_kept(pretended: Pretended) 
             assert pretended.domain(vm).UUIDString() == known.uuid
             assert pretended.kept == [VmName(f"{vm.name}-old")]
             assert old is not None
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize(
+    ("node", "generation", "state", "killed"),
+    [(2, 1, SUSPENDED, True), (ME, 2, SUSPENDED, True), (ME, 1, SUSPENDED, False), (2, 1, RUNNING, False)],
+    ids=["target", "outdated", "current", "running"],
+)
+def test_a_paused_instance_stores_nothing_in_the_disks_of_another(pretended, monkeypatch, node, generation, state, killed):
+    """After SIGTERM, QEMU 10 writes the stale metadata of a qcow2 with bitmaps, also if the guest has never run."""
+    kills = []
+    monkeypatch.setattr(leftovers, "kill_at_once", lambda uuid, _: kills.append(uuid))
+
+    async def story():
+        async with opened(pretended):
+            vm = pretended.vm("web")
+            await pretended.start(vm)
+            if state is RUNNING:
+                await pretended.resume(vm)
+            await pretended.see(vm, state, 1)
+            known = pretended.told.instances[vm.name].vm
+            pretended.effect_.set_managed_rows({known.uuid: Placed(known, node, generation)})
+            await pretended.stop(known)
+            assert bool(kills) is killed
 
     asyncio.run(story())

@@ -29,9 +29,9 @@ pytestmark = pytest.mark.usefixtures("status_files")
 class Node:
     """The calls in flight to a stand-in of libvirt."""
 
-    def __init__(self, host, stranded=False, loses_mirror=False):
+    def __init__(self, host, stranded=False, superseded=False):
         self.host = host
-        self.calls = CallsInFlight(lambda _: None, 1, host.call.driver, lambda _: stranded, print, lambda _: loses_mirror)
+        self.calls = CallsInFlight(lambda _: None, 1, host.call.driver, lambda _: stranded, print, lambda _: superseded)
         self.answered = threading.Event()
 
     def perform(self, action):
@@ -91,7 +91,7 @@ def test_every_other_instance_may_flush_its_writes(process, reason, taint, stran
 def test_a_killed_target_has_not_run_only_before_the_last_phase(process, phase, facts):
     if phase:
         write_status("migration", f"<job type='none' async='migration in' phase='{phase}'/>")
-    assert stop(process, loses_mirror=True) == (signal.SIGKILL, facts)
+    assert stop(process, superseded=True) == (signal.SIGKILL, facts)
 
 
 def fail_migration(host):

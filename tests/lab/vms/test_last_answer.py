@@ -78,6 +78,8 @@ def test_a_fragile_image_goes_on_at_the_source_and_then_migrates():
         assert n1.cli("vm", "migrate", "web", "--to", "n3", check=False).returncode == 1
         assert n3.path("/tmp/state").read_text().strip() == "paused"
         ends(made, [n2], boots=1)
+        wait_for(lambda: not n3.hypervisor.processes(), "the target has ended")
+        assert "terminating on signal" not in n3.path("/var/log/libvirt/qemu/web.log").read_text(), "it could store metadata"
         n1.cli("vm", "migrate", "web", "--to", "n1")
         ends(made, [n1], boots=1)
 
