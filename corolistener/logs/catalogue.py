@@ -1106,6 +1106,12 @@ CATALOGUE: dict[str, Entry] = {
         "Look at the load of the VM's storage and of this node.",
         fields=("vm",),
     ),
+    "vm-image-given-back": Entry(
+        WARNING,
+        "A running VM's image had gone to root, and belongs to QEMU's user again. On NFS, the guest's writes failed meanwhile.",
+        "Check the guest's file systems. libvirt takes an image if a user on any host tries to attach it to a second VM.",
+        fields=("vm", "image"),
+    ),
     "vm-job-aborted": Entry(
         WARNING,
         "This node had to suspend or destroy a VM, and has aborted a job of libvirt for that, such as a dump or a save.",

@@ -1,7 +1,8 @@
 """Locks on the disks of VMs.
 
 Safety rule 8, leave no image locks: Before its farewell, a leaving node destroys the suspended instances of VMs that other
-nodes will start, because these instances lock their images.
+nodes will start, because these instances lock their images. No node leaves an image to root either, which a guest on another
+node may use (integrations/libvirt_hook/owners, effects/vm/devices/owners).
 
 The locks of a dead node stay with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks.
 

@@ -2,8 +2,9 @@
 
 When an instance ends, libvirt gives its images to root, although the VM may run on another node. An NFS server then refuses
 that guest's writes. libvirt does it between the hook's calls `stopped` and `release`, and passes over a read-only file. So each
-shared image of a managed VM is mounted read-only over itself for that moment. A local file must not be: libvirt counts its
-users in an extended attribute, and with SELinux, a count that it could not lower refuses the next start.
+shared image is mounted read-only over itself for that moment. That holds for unmanaged VMs too, because one may name another
+guest's image by mistake. A local file must not be mounted: libvirt counts its users in an extended attribute, and with
+SELinux, a count that it could not lower refuses the next start.
 
 That needs no daemon, and changes no definition. `dynamic_ownership = 0` would break every command that creates a file.
 `relabel='no'` on a disk misses the overlays of its snapshots, and the instances that ran before their adoption.
@@ -64,8 +65,8 @@ def give_devices(domain: Element, libvirt: str) -> None:
 
 
 def protect_images(domain: Element, managed: str, libvirt: str, record: str = "") -> None:
-    """Make the shared images of a managed VM read-only on this node. Only an earlier release's hook needs a `record`."""
-    if not _libvirt_changes_owners(libvirt) or not is_managed(domain, managed):
+    """Make the shared images of a VM read-only on this node. Only an earlier release's hook needs a `record`."""
+    if not _libvirt_changes_owners(libvirt):
         return
     from corolistener.integrations.libvirt_hook import sharing
 

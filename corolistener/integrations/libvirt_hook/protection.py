@@ -3,8 +3,9 @@
 The mount table is the only record, so neither step needs room on any file system. The flags of a mount show that it is ours.
 The kernel is called directly, because the programs mount and umount may be missing or denied.
 
-An image still goes to root if the hook may not mount, or if an unmanaged VM names the image by another path. It also does if
-the target of a migration fails while libvirt sets the owners. The hook then gives the image back when that instance has ended.
+An image still goes to root if the hook may not mount, or after a failed hot-plug. The daemon of the guest's host then gives it
+back (effects/vm/devices/owners). It also goes to root if a start or the target of a migration fails while libvirt sets the
+owners. The hook then gives the image back when that instance has ended.
 """
 
 import contextlib

@@ -110,17 +110,11 @@ def test_a_failure_spares_no_other_image_and_a_release_frees_all(host):
     assert not host.protected()
 
 
-@pytest.mark.parametrize("sign", ["uuid", "disk", "label", "no list", "none"])
-def test_only_a_vm_that_may_be_managed_is_protected(host, sign):
-    lines = {"uuid": "1234", "disk": f"{host.share}/a"}
-    managed_list.write_managed_list(str(host.root), [lines.get(sign, "db")])
-    body = disk()
-    if sign == "label":
-        body += "<metadata><copy xmlns='urn:corolistener:copy:1'/></metadata>"
-    if sign == "no list":
-        (host.root / managed_list.NAME).unlink()
-    host.call("stopped", body)
-    assert bool(host.protected()) is (sign != "none")
+def test_a_vm_that_the_cluster_does_not_know_takes_no_image(host):
+    """It may name another guest's image as a pool's volume, or through a link."""
+    managed_list.write_managed_list(str(host.root), ["db"])
+    host.call("stopped", disk("pool='in-test' volume='a'"))
+    assert host.protected() == ["a"]
 
 
 def test_without_dynamic_ownership_only_devices_change_their_owner(host):

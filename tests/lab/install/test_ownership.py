@@ -54,6 +54,23 @@ def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
         assert [node.name for node in (n1, n2) if f"{SHARED}/web" in node.run(["findmnt", "-l"]).stdout] == []
 
 
+def test_a_second_vm_takes_no_image_from_a_running_guest():
+    with vms(nodes=2, verdict=False, timers={"token": 3000, "coefficient": 0}) as made:
+        n1, n2 = made.cluster.nodes
+        image = made.cluster.storage.image("web")
+        made.start("web", n1)
+        n2.run(["ln", "-s", SHARED, "/var/lib/libvirt/vms"])
+        n2.hypervisor.define("twin", domain_xml("twin", "/var/lib/libvirt/vms/web.img"))
+        assert "lock" in n2.hypervisor.ask("start", "twin").stderr
+        assert image.stat().st_uid == QEMU_UID
+        assert not noted(n1, "vm-image-given-back"), "the hook has prevented it"
+
+        made.start("rescue", n2)
+        assert "lock" in n2.hypervisor.ask("attach-disk", "rescue", f"{SHARED}/web.img", "vdb").stderr
+        wait_for(lambda: noted(n1, "vm-image-given-back", vm="web"), "the guest's host gives the image back")
+        assert image.stat().st_uid == QEMU_UID
+
+
 def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
     with vms(nodes=1, verdict=False) as made:
         n1 = made.node(1)

@@ -47,3 +47,22 @@ def test_an_outdated_instance_ends_while_its_successor_writes():
         rack.writes()
         assert (failed_writes(new), old.sh(f"stat -c %U {SHARED}/web.img")) == (0, "libvirt-qemu")
         rack.witness.assert_no_step_back()
+
+
+def test_a_second_vm_with_the_same_image(package):
+    with Recipe(package) as rack:
+        rack.found()
+        n1, n2 = rack.nodes
+        disk = f"--disk {SHARE}/web.qcow2,"
+        second = rack.command("virt-install").replace("--name web --memory 1024", "--name twin --memory 64 --check all=off")
+        n2.sh(f"ln -s {SHARE} /srv/link")
+        assert "lock" in n2.sh(f"! {second.replace(disk, '--disk /srv/link/web.qcow2,')} 2>&1")
+        rack.writes()
+        assert failed_writes(n1) == 0
+
+        n2.sh(second.replace(disk, f"--disk {SHARE}/twin.qcow2,size=0.01,"))
+        assert "lock" in n2.sh(f"! virsh attach-disk twin {SHARE}/web.qcow2 vdb --subdriver qcow2 2>&1")
+        rack.wait_for(lambda: n1.succeeds("journalctl -u corolistener | grep vm-image-given-back"), "the image is given back")
+        failed = failed_writes(n1)
+        rack.writes()
+        assert failed_writes(n1) == failed

@@ -32,13 +32,13 @@ class Examiner:
         self._requests: dict[int, Request] = {}
         self._numbers = itertools.count()
 
-    def start_examination(self, arguments: Sequence[object]) -> Request:
+    def start_examination(self, arguments: Sequence[object], subject: str = probe.DEVICES) -> Request:
         """Begin an examination. If the process cannot take it now, the request is done, without findings."""
         loop = asyncio.get_running_loop()
         request, number = Request(loop.time()), next(self._numbers)
         with contextlib.suppress(OSError):
             if (connection := self._ensure_probe_process()) is not None:
-                connection.send(json.dumps([number, arguments]).encode())
+                connection.send(json.dumps([number, arguments, subject]).encode())
                 self._requests[number] = request
         if number not in self._requests:
             request.done.set()

@@ -1,8 +1,10 @@
-"""The program that examines the files and connections of QEMU processes. It imports only host/kernel, and never writes.
+"""The program that examines the files and connections of QEMU processes. It imports little, and never writes to a file.
 
 Standard input is a socket, and all messages are JSON. A request has a number and the arguments of `Examination`. Each request
 gets a thread, because it may hang with a storage. An answer has that number, whether it is the last, and the findings: for
 each disk a `Verdict` and a text. An answer before the last states what is true if no further answer comes.
+
+A request with OWNERS as its third item is for `owners.give_images_back`. Its findings have the VM's UUID for each path.
 """
 
 import contextlib
@@ -19,11 +21,12 @@ import time
 from collections.abc import Callable
 from enum import StrEnum
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 if __name__ == "__main__":
     sys.path.append(__file__.rpartition("/corolistener/")[0])
 
+from corolistener.effects.vm.devices import owners
 from corolistener.host import kernel
 
 BLOCK, CACHED = 4096, 2 << 20
@@ -36,6 +39,8 @@ AT_FDCWD, DONT_SYNC, TYPE_AND_INODE = -100, 0x4000, 0x101
 STATX = struct.Struct("=28xH2xQ88xQQ112x")
 """struct statx: the mode, the inode, the number of a device node, and the number of the file system."""
 DRBD = "/dev/drbd"
+DEVICES = "devices"
+OWNERS = "owners"
 ESTABLISHED, CONNECTING, RESENT_MOST = "01", "02", 3
 
 Findings = dict[str, tuple[str, str]]
@@ -237,13 +242,16 @@ class Examination:
             return ""
 
 
-def _examine_and_reply(number: int, arguments: list[object]) -> None:
+def _examine_and_reply(number: int, arguments: list[Any], subject: str = DEVICES) -> None:
     def send_findings(last: bool, findings: Findings | None) -> None:
         os.write(0, json.dumps([number, last, findings]).encode())
 
     findings = None
     try:
-        findings = Examination(*arguments).examine_process(lambda early: send_findings(False, early))  # type: ignore[arg-type]
+        if subject == OWNERS:
+            findings = {path: (OWNERS, uuid) for uuid, path in owners.give_images_back(*arguments)}
+        else:
+            findings = Examination(*arguments).examine_process(lambda early: send_findings(False, early))
     finally:
         send_findings(True, findings)
 

@@ -19,11 +19,12 @@ from corolistener.effects.vm.connections import Fault, Lines, wrap_errors_as_fau
 from corolistener.effects.vm.devices import ports
 from corolistener.effects.vm.devices.attached import Attached, Drive, parse_attached_devices
 from corolistener.effects.vm.devices.examiner import Examiner, Request
-from corolistener.effects.vm.devices.probe import Findings, Verdict
+from corolistener.effects.vm.devices.probe import OWNERS, Findings, Verdict
 from corolistener.effects.vm.inspection import Inspection, Rules
 from corolistener.effects.vm.settings import QEMU
 from corolistener.effects.vm.storages import POOL, find_shared_storage
 from corolistener.effects.vm.upkeep import Tell
+from corolistener.host.storage_probe import is_device_path
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
@@ -42,10 +43,11 @@ REFUSED = "I/O error: requests of the guest fail"
 
 
 class Host(NamedTuple):
-    """What the hypervisor effect knows now. `lines` is None while libvirt is away. `managed` has the VMs that are ours."""
+    """What the hypervisor effect knows now. `lines` is None while libvirt is away. `managed`: the VMs that are ours."""
 
     lines: Lines | None
     rules: Rules
+    vms: Mapping[VmName, Inspection]
     managed: Mapping[VmName, Inspection]
 
 
@@ -108,6 +110,7 @@ class DeviceWatch:
         self._watched: dict[VmName, Watched] = {}
         self._tested = StoragesChanged()
         self._failed: tuple[StorageFailure, ...] = ()
+        self._owner_checks: list[Request] = []
 
     def forward_with_device_failures(self, event: Event) -> None:
         """Pass an event of the storages' test on to the core, with the failures of devices added."""
@@ -146,6 +149,7 @@ class DeviceWatch:
             for each in self._watched.values():
                 each.thorough = True  # libvirt does not keep its events for us
             return
+        self._give_images_back(examiner, host)
         steady = self._update_watched_instances(host)
         if unknown := [name for name, each in steady.items() if each.pid is None]:
             pids = await run_in_thread(host.rules.driver.instance_numbers_by_uuid)
@@ -157,6 +161,22 @@ class DeviceWatch:
             self._confirm_new_findings(name, watched, host.managed[name])
             if watched.errors and (watched.counting is None or watched.counting.done()):
                 watched.counting = asyncio.create_task(_clear_errors_after_new_writes(host.lines, name, watched))
+
+    def _give_images_back(self, examiner: Examiner, host: Host) -> None:
+        """Log what the last rounds have mended, and begin one check of all shared images, also those of unmanaged VMs."""
+        for request in [each for each in self._owner_checks if each.done.is_set()]:
+            self._owner_checks.remove(request)
+            for path, (_, uuid) in (request.findings or {}).items():
+                name = next((each.name for each in host.vms.values() if each.uuid == uuid), uuid)
+                self._told("vm-image-given-back", {"vm": name, "image": path})
+        failed = {each.storage for each in self._tested.failed}
+        images = {
+            each.uuid: _written_image_paths(each.parsed.live.data, host.rules.pools)
+            for each in host.vms.values()
+            if each.observed and each.parsed and each.observed.vm.storages and failed.isdisjoint(each.observed.vm.storages)
+        }
+        if any(images.values()) and len(self._owner_checks) < PENDING_MOST:
+            self._owner_checks.append(examiner.start_examination([images], OWNERS))
 
     def _update_watched_instances(self, host: Host) -> dict[VmName, Watched]:
         """Update the list of instances. Return those that are neither starting nor arriving, and so have their devices."""
@@ -262,6 +282,15 @@ class DeviceWatch:
 
 def _loop_time_s() -> float:
     return asyncio.get_running_loop().time()
+
+
+def _written_image_paths(places: frozenset[str], pools: Mapping[str, str]) -> list[str]:
+    """Return the files among these places of disks. A device node is local to its host, so no other host changes its owner."""
+    paths = []
+    for place in places:
+        pool, _, volume = place.partition(":")
+        paths.append(f"{pools[POOL + pool]}/{volume}" if POOL + pool in pools else place)
+    return [path for path in paths if path.startswith("/") and not is_device_path(path)]
 
 
 def _examination_arguments(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
