@@ -13,7 +13,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from corolistener.core.model import addresses, need_texts
 from corolistener.core.model.later import AsWritten, Later
 from corolistener.core.model.preferences import Marks
-from corolistener.core.model.rows import MoveId, RowLater, UserJob, Version
+from corolistener.core.model.rows import MoveId, Relocation, RowLater, UserJob, Version
 from corolistener.core.model.vm_later import Copy, Losses, Needs, Origin, Prefer, VmLater
 from corolistener.core.model.wish import Goal, TermWish, Wish
 from corolistener.ids import NodeId
@@ -137,9 +137,11 @@ def _read_copy(text: str) -> Copy:
 
 
 def _read_wish(text: str) -> TermWish:
-    match json.loads(text):
+    fields = json.loads(text)
+    match fields:
         case {"force": force, "goal": goal, "labelled": labelled, "term": [int(seq), int(term), str(opener)]}:
-            return TermWish(Wish(Goal(goal), bool(force), bool(labelled)), int(seq), int(term), opener)
+            wish = Wish(Goal(goal), bool(force), bool(labelled), int(fields.get("shutdown_ms", 0)))
+            return TermWish(wish, int(seq), int(term), opener)
         case _:
             raise ValueError(text)
 
@@ -147,7 +149,9 @@ def _read_wish(text: str) -> TermWish:
 def _write_wish(stored: TermWish) -> str:
     wish = stored.wish
     term = [stored.seq, stored.term, stored.opener]
-    fields = {"force": wish.force, "goal": wish.goal.value, "labelled": wish.labelled, "term": term}
+    fields: dict[str, object] = {"force": wish.force, "goal": wish.goal.value, "labelled": wish.labelled, "term": term}
+    if wish.shutdown_ms:
+        fields["shutdown_ms"] = wish.shutdown_ms
     return json.dumps(fields, separators=(",", ":"))
 
 
@@ -168,6 +172,14 @@ def _read_move(text: str) -> MoveId:
     if json.dumps(move) != text:
         raise ValueError(text)
     return move
+
+
+def _read_relocation(text: str) -> Relocation:
+    match json.loads(text):
+        case [[int(generation), int(to)], bool(force), int(shutdown_ms), *_]:
+            return Relocation(MoveId(generation, NodeId(to)), force, shutdown_ms)
+        case _:
+            raise ValueError(text)
 
 
 def _read_jobs(text: str) -> tuple[UserJob, ...]:
@@ -196,6 +208,7 @@ OF_ROW = LaterCodec(
     Format("cancelled", "cancelled_by", lambda text: str(json.loads(text)), json.dumps),
     Format("job", "jobs", _read_jobs, lambda jobs: json.dumps({json.dumps(each.move): each.job for each in jobs})),
     Format("marks", "marks", _read_marks, json.dumps),
+    Format("relocation", "relocation", _read_relocation, json.dumps),
     Format("series", "series", str, str),
     Format("wish", "wish", _read_wish, _write_wish),
 )

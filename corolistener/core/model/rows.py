@@ -74,6 +74,14 @@ class UserJob(NamedTuple):
     job: str
 
 
+class Relocation(NamedTuple):
+    """A move that an operator has ordered with `vm relocate`. `force` and `shutdown_ms` are those of a `Wish`."""
+
+    move: MoveId
+    force: bool = False
+    shutdown_ms: int = 0
+
+
 @dataclass(frozen=True, slots=True)
 class RowLater:
     """The type of `Placed.later`. Set fields with `later.with_fields`, not with `replace`.
@@ -84,6 +92,7 @@ class RowLater:
     - `cancelled_by`: the operator who has cancelled the move.
     - `abandoned`: the move whose target must destroy what has arrived.
     - `jobs`: the user's move. The format allows several, but no release writes more than one.
+    - `relocation`: the operator's move that is not live. 0.8.0 neither writes nor reads it.
     """
 
     wish: TermWish | None = None
@@ -93,6 +102,7 @@ class RowLater:
     cancelled_by: str | None = None
     abandoned: MoveId | None = None
     jobs: tuple[UserJob, ...] = ()
+    relocation: Relocation | None = None
     written: AsWritten = AsWritten()
 
 

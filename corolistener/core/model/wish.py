@@ -18,11 +18,13 @@ class Wish(NamedTuple):
 
     - `force`: True if the guest gets no time to shut down.
     - `labelled`: False if the instance may have had no label at the time of the command.
+    - `shutdown_ms`: the guest's time to shut down, if that is longer than the setting.
     """
 
     goal: Goal
     force: bool = False
     labelled: bool = True
+    shutdown_ms: int = 0
 
     @property
     def ends(self) -> bool:

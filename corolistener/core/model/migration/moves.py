@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.model.later import with_fields
-from corolistener.core.model.rows import MoveId, Placed, UserJob
+from corolistener.core.model.rows import MoveId, Placed, Relocation, UserJob
 from corolistener.ids import NodeId
 
 CANCELLED, DIVERGES = "it was cancelled by", "it does not converge"
@@ -43,13 +43,24 @@ def may_user_job_take_over(row: Placed, to: NodeId) -> bool:
     return bool(to) and row.to == to and row.live and not (user_job_of(row) or row.asked or cancellation_text(row))
 
 
+def with_relocation(row: Placed, force: bool, shutdown_ms: int) -> Placed:
+    """Return the row of a move that an operator has ordered with `vm relocate`."""
+    return replace(row, later=with_fields(row.later, relocation=Relocation(_move_id(row), force, shutdown_ms)))
+
+
+def relocation_of(row: Placed) -> Relocation | None:
+    """Return the operator's order for the row's move, or None if the move is live or the cluster's own."""
+    order = row.later.relocation
+    return order if order is not None and not row.live and order.move == _move_id(row) else None
+
+
 def _move_id(row: Placed) -> MoveId:
     return MoveId(row.generation, row.to)
 
 
 def without_move_marks(row: Placed) -> Placed:
     """Return the row without the marks of a move."""
-    return replace(row, later=with_fields(row.later, cancelled_by=None, abandoned=None, jobs=()))
+    return replace(row, later=with_fields(row.later, cancelled_by=None, abandoned=None, jobs=(), relocation=None))
 
 
 def cancellation_text(row: Placed) -> str:
