@@ -199,7 +199,7 @@ class Cluster:
         self.plug(station, number)
         return station
 
-    def add_hosts(self, count: int, layer: str = "") -> list[Host]:
+    def add_hosts(self, count: int, layer: str = "", root: Path = host.ROOT) -> list[Host]:
         """Add Debian hosts with systemd (lab.host) and boot them at once. Their addresses count on from those of stations.
 
         Raise LabError if this machine cannot run them.
@@ -207,7 +207,7 @@ class Cluster:
         if reason := host.cannot():
             raise LabError(reason)
         first = FIRST_STATION + len(self.stations)
-        added = [Host(f"h{n}", self.directory / f"h{n}", self.plug, n, layer) for n in range(first, first + count)]
+        added = [Host(f"h{n}", self.directory / f"h{n}", self.plug, n, layer, root) for n in range(first, first + count)]
         self.stations += added
         for each in added:
             each.install()

@@ -136,11 +136,13 @@ class Host(Machine):
     Its addresses on vmbr0 end in `number`.
     """
 
-    def __init__(self, name: str, directory: Path, plug: Callable[[Machine, int], None], number: int, layer: str = "") -> None:
+    def __init__(
+        self, name: str, directory: Path, plug: Callable[[Machine, int], None], number: int, layer: str = "", root: Path = ROOT
+    ) -> None:
         super().__init__(name, directory)
         self._plug, self.number = plug, number
         self._layer = layer
-        self._lower = f"{ROOT.with_name(layer)}/files:{ROOT}" if layer else str(ROOT)
+        self._lower = f"{root.with_name(layer)}/files:{root}" if layer else str(root)
         self._cgroup = f"{directory.parent.name}-{name}"
 
     def install(self) -> None:

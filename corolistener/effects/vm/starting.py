@@ -18,6 +18,7 @@ from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Domain, Lines
 from corolistener.effects.vm.inspection import DEFINITION, find_domain, saved_memory_generation
 from corolistener.effects.vm.needs import can_listen_on
+from corolistener.effects.vm.newer_defaults import without_newer_defaults
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -50,7 +51,8 @@ def choose_definition(domain: Domain | None, vm: Vm, text: Text, own: bool) -> t
     if not found:
         why = f"its definition {vm.definition[:12]} is not here" if vm.definition else "it is not defined here"
         raise EffectError("StartVm", why)
-    return found, _why_disks_are_outdated(vm, found)
+    # 0.8.0 has stored what a newer libvirt adds.
+    return without_newer_defaults(found.decode()).encode(), _why_disks_are_outdated(vm, found)
 
 
 def _why_disks_are_outdated(vm: Vm, text: bytes) -> str:

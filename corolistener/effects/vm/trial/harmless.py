@@ -6,6 +6,8 @@ Read in the sources of libvirt 9.0 and 11.3. The needs of a VM (effects/vm/needs
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
+from corolistener.effects.vm.newer_defaults import without_newer_defaults
+
 NOWHERE = "/nonexistent/trial"
 OMITTED_DEVICES = (
     # libvirt would create a tap device, label it for the VM, and run the interface's script.
@@ -22,7 +24,7 @@ OMITTED_DEVICES = (
 
 def strip_for_trial(text: bytes) -> str:
     """Return the XML with which libvirt may try this definition."""
-    top = ElementTree.fromstring(text)
+    top = ElementTree.fromstring(without_newer_defaults(text.decode()))
     for devices in top.iterfind("devices"):
         for path in OMITTED_DEVICES:
             _remove_children(devices, path)
