@@ -84,7 +84,7 @@ ATTACHED = "<disk type='file' device='disk'><source file='/srv/{}'/><target dev=
 
 def judged(nvram, attached):
     rules = Rules(VmSettings("qemu:///system", Manage.SHARED, ("/srv",)), 1, {})
-    written = parse_content(XML.format(nvram, DEVICES))
+    written = parse_content(XML.format(nvram, DEVICES + ATTACHED.format("a.img")))
     live = parse_content(XML.format(nvram, DEVICES + ATTACHED.format(attached)))
     return build_vm_and_why_unmanaged("web", written, live, rules, DEFINITION)[0]
 
@@ -96,7 +96,8 @@ def test_what_a_hypervisor_reports():
         (
             "needs",
             '["bridge vmbr0", "cpu EPYC -hle", "cpu-feature svm", "file /dev/kvm", "its TPM state", "its firmware variables", '
-            '"its last disks (it ran with /srv/b.img)", "its local disk vda: /local/\\u00fc.img", "machine q35"]',
+            '"its last disks (it ran with /srv/b.img, without /srv/a.img)", '
+            '"its local disk vda: /local/\\u00fc.img", "machine q35"]',
         ),
     ]
 

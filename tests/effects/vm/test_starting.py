@@ -65,12 +65,14 @@ def test_a_transient_vm_on_a_local_disk_does_not_start_from_the_shared_copy(pret
         ("a", "ab", "a", []),
         ("ab", "a", "ab", []),
         ("a", "b", "b", []),  # a snapshot
-        ("a", "a", "ab", ["with b"]),
-        ("ab", "ab", "a", ["without b"]),
+        ("a", "a", "ab", []),  # attached
+        ("ab", "ab", "a", []),  # detached
+        ("ab", "ab", "ac", ["with c", "without b"]),
+        ("a", "b", "c", ["with c"]),  # a snapshot, and then a pivot that the definition lacks
         (None, "a", "b", ["with b", "without a"]),  # `virsh create` beside a definition
     ],
 )
-def test_disks_that_only_the_instance_has(began: str | None, written: str, live: str, told: list[str]) -> None:
+def test_disks_that_only_the_instance_has_replaced(began: str | None, written: str, live: str, told: list[str]) -> None:
     instance = Content("u", data=frozenset(live), began=began and per_disk_fingerprints(began))
     assert describe_live_only_changes(Content("u", data=frozenset(written)), instance) == told
 

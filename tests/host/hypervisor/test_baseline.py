@@ -42,6 +42,15 @@ def test_other_disks_are_remembered_when_the_instance_ends(tmp_path: Path) -> No
     assert comparison.measure_drift(NO_DRIFT) == Drift(stopped=DB)
 
 
+def test_a_disk_that_is_only_attached_outdates_nothing(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    attached = STATUS.replace("</domain>", "<disk type='file' device='disk'>\n<source file='/b'/></disk></domain>")
+    (tmp_path / "run/db.xml").write_text(attached)
+    assert comparison.measure_drift(NO_DRIFT) == NO_DRIFT
+    (tmp_path / "run/db.xml").write_text(attached.replace("/a", "/other"))
+    assert comparison.measure_drift(NO_DRIFT) == Drift(DB, DB)
+
+
 def test_a_vm_that_has_migrated_away_has_not_changed(tmp_path: Path) -> None:
     comparison = host(tmp_path, passing=True)
     (tmp_path / "run/db.xml").unlink()

@@ -27,7 +27,7 @@ CHANGES = {
     "overlay": SNAPSHOT.format("overlay", "nightly"),
     "commit": "virsh blockcommit commit hda --active --pivot",
     "copy": f"virsh blockcopy copy hda {SHARED}/other.qcow2 --transient-job --pivot",
-    "attach": f"truncate -s 1M {SHARED}/more.img && virsh attach-disk attach {SHARED}/more.img vdb --live",
+    "swap": f"virsh undefine swap && virsh blockcopy swap hda {SHARED}/more.qcow2 --pivot && virsh define /tmp/swap.xml",
     "record": "virsh checkpoint-create-as record monday",
     "save": "virsh managedsave save",
     "off": "virsh desc off --config edited",
@@ -85,7 +85,7 @@ def test_a_snapshot_on_a_held_host_keeps_its_vm_from_the_old_image() -> None:
 def test_each_kind_of_change_ties_its_vm_and_no_other() -> None:
     if not shutil.which("swtpm_setup"):
         pytest.skip("no UEFI guests here: scripts/setup everyday")
-    with cluster("crash", *CHANGES) as made:
+    with cluster("crash", "attach", *CHANGES) as made:
         n1, n2, n3 = made.on
         sh = shell(n3)
         sh(SNAPSHOT.format("commit", "early"))
@@ -95,26 +95,28 @@ def test_each_kind_of_change_ties_its_vm_and_no_other() -> None:
         n1.cli("vm", "migrate", "moved", "--to", "n3")
         for name in ("off", "win"):
             n1.cli("vm", "stop", name, "--force")
+        sh("virsh dumpxml --inactive swap >/tmp/swap.xml")
         lose_daemons(n3)
+        sh(f"truncate -s 1M {SHARED}/more.img && virsh attach-disk attach {SHARED}/more.img vdb --live")
         sh("virsh destroy crash")
         wait_for(lambda: "has stopped" in shown(n1, "crash")["advice"], "the views know of the crash")
         for name, command in CHANGES.items():
             assert not shown(n1, name)["bound"]
             sh(command)
             await_tie(n1, name)
-        sh("virsh destroy attach")
+        sh("virsh destroy swap")
 
         n1.cli("fence", "n3")
         n1.cli("vm", "start", "record", "--force")
-        for name in ("crash", "moved", "record"):
+        for name in ("crash", "attach", "moved", "record"):
             holder(made, name)
         assert n1.cli("vm", "start", "off", check=False).returncode
-        assert {*n1.hypervisor.processes(), *n2.hypervisor.processes()} == {"crash", "moved", "record"}
+        assert {*n1.hypervisor.processes(), *n2.hypervisor.processes()} == {"crash", "attach", "moved", "record"}
 
         made.power.switch_on(n3)
         for name, image in (("overlay", "overlay.nightly"), ("commit", "commit.qcow2"), ("copy", "other.qcow2")):
             assert disk_of(holder(made, name), name).endswith(image)
-        assert shown(n1, "attach")["why"] == "disks"
+        assert shown(n1, "swap")["why"] == "disks"
         wait_for(lambda: not shown(n1, "off")["bound"], "the edit is recorded")
 
 
