@@ -196,6 +196,7 @@ OF_VM = LaterCodec(
     Format("copy", "copy", _read_copy, lambda copy: json.dumps([copy.sha256, copy.node, copy.moving])),
     Format("cpu", "cpu", lambda text: frozenset(_parse_json_strings(text)), lambda cpus: json.dumps(sorted(cpus))),
     Format("disks", "disks", str, str),
+    Format("host-cpu", "host_cpu", lambda text: frozenset(_parse_json_strings(text)), lambda names: json.dumps(sorted(names))),
     Format("loses", "loses", _read_losses, lambda losses: json.dumps(need_texts.format_losses(losses))),
     Format("needs", "needs", _read_needs, _write_needs),
     Format("origin", "origin", _read_origin, json.dumps),

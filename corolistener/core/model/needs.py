@@ -38,7 +38,8 @@ ENDED_ASTRAY = Tie(LAST_DISKS, TieCause.EARLIER_HOLD)
 OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY, ENDED_ASTRAY})
 """The master adds these ties, and a report of the VM's node ends them (safety rule 51). Those of the kind LAST_DISKS
 need the report of an instance, or of a definition with other disks."""
-_LASTING = tuple(each.name for each in fields(VmLater) if each.name not in ("needs", "cpu", "loses", "prefer", "written"))
+_REPORTED = ("needs", "cpu", "host_cpu", "loses", "prefer", "written")
+_LASTING = tuple(each.name for each in fields(VmLater) if each.name not in _REPORTED)
 """The fields of `Vm.later` that a row keeps if a report lacks them."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
@@ -52,12 +53,15 @@ REFUSED_MOST = 2048
 OTHER_REASON = "see libvirt's log on that node"
 
 
-def build_vm_later(needs: Iterable[Need], cpu: str = "", loses: Losses = NO_LOSSES) -> VmLater:
+def build_vm_later(
+    needs: Iterable[Need], cpu: str = "", loses: Losses = NO_LOSSES, host_cpu: frozenset[str] | None = None
+) -> VmLater:
     """Return `Vm.later` as a hypervisor reports it, within the limits."""
     lost = sorted({each[:LENGTH_MOST] for each in need_texts.format_losses(loses)})[:NEEDS_MOST]
     return VmLater(
         needs=_within_limits(need_texts.parse_needs(map(need_texts.format_need, needs))),
         cpu=frozenset([cpu] if cpu else []),
+        host_cpu=host_cpu,
         loses=need_texts.parse_losses(lost) if lost else None,
     )
 
@@ -195,6 +199,12 @@ def with_volumes(vm: Vm, paths: Collection[str]) -> Vm:
     """Return the VM with additional volumes."""
     listed = _stored_needs(vm)
     return _with_needs(vm, listed._replace(volumes=listed.volumes.union(paths))) if paths else vm
+
+
+def with_resources(vm: Vm, names: Collection[str]) -> Vm:
+    """Return the VM with additional resources."""
+    listed = _stored_needs(vm)
+    return _with_needs(vm, listed._replace(resources=listed.resources.union(names))) if names else vm
 
 
 def with_ties(vm: Vm, ties: Collection[Tie]) -> Vm:

@@ -56,6 +56,18 @@ class Network:
 
 
 @dataclass(frozen=True, slots=True)
+class Processor:
+    """What a guest with the host's own processor gets on one node.
+
+    `absent`: the features that the node's libvirt knows, and that such a guest does not get.
+    """
+
+    vendor: str
+    features: frozenset[str]
+    absent: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
 class Capacity:
     """The capacity that a member offers to VMs.
 
@@ -67,6 +79,7 @@ class Capacity:
     - `migration_address`: the node's address in `[vms] migrate_network`, or ''.
     - `networks`: the networks of libvirt that managed VMs use.
     - `refused`: the failed trial starts. Unlike `lacks`, they do not forbid a last attempt (core/placement/inputs).
+    - `processor`: None if it is unknown (core/placement/processors).
     """
 
     node: NodeId
@@ -82,6 +95,7 @@ class Capacity:
     migration_address: str = ""
     networks: tuple[Network, ...] = ()
     refused: Refused = ()
+    processor: Processor | None = None
 
     @property
     def usable_kib(self) -> int:

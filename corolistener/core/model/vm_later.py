@@ -82,6 +82,7 @@ class VmLater:
 
     - `cpu`: the CPU of the running instance, as `MODEL -DISABLED +REQUIRED ...`. Only a live migration requires it: with
       libvirt's `host-model`, a fresh start uses the CPU model of the new node.
+    - `host_cpu`: if the running instance has its host's own processor, the features that it has disabled.
     - `disks`: the fingerprint of the definition's disks, as a hypervisor reports it. `origin.with_origin_at` turns it into an
       origin.
     - `copy`: only the master writes it; no report changes it.
@@ -91,6 +92,7 @@ class VmLater:
 
     needs: Needs | None = None
     cpu: frozenset[str] = frozenset()
+    host_cpu: frozenset[str] | None = None
     loses: Losses | None = None
     prefer: Prefer = Prefer()
     origin: Origin | None = None

@@ -31,7 +31,7 @@ def begin_requested_move(
     _require_movable(s, name, taken)
     if to:
         vms = [
-            inputs.vm_with_migration_needs(s, row) if live else row.vm,
+            inputs.vm_with_migration_needs(s, row, by_user) if live else row.vm,
             *(inputs.vm_with_migration_needs(s, each) for each in others),
         ]
         stopped = () if live else inputs.vms_with_instance(s, [row])

@@ -8,12 +8,13 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from corolistener.core.model.needs import limit_lacks
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Processor
 from corolistener.effects.vm.connections import Lines, call_libvirt_with_timeout
 from corolistener.effects.vm.devices.networks import Networks, needs_with_missing_device
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, exists_on_this_node
 from corolistener.effects.vm.needs_of_libvirt import needs_missing_in_libvirt
+from corolistener.effects.vm.processor import read_processor
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
@@ -44,17 +45,18 @@ class Room:
         """Return the capacity if it or `examined` is new, else None. `storages` are reached. Raises Fault, TimeoutError."""
         needs = self.needs
 
-        def query_libvirt() -> tuple[int, int, frozenset[str]]:
+        def query_libvirt() -> tuple[int, int, frozenset[str], Processor | None]:
             with lines.borrow_connection() as connection:
                 info = connection.getInfo()
                 memory_kib = int(info[1]) * 1024 - self._driver.host_own_memory_kib(connection)
                 missing = needs_missing_in_libvirt(connection, needs)
+                processor = read_processor(connection)
             if missing:
                 with lines.open_fresh_connection() as connection:
                     missing = needs_missing_in_libvirt(connection, missing)
-            return memory_kib, int(info[2]), missing
+            return memory_kib, int(info[2]), missing, processor
 
-        memory_kib, cpus, missing = await call_libvirt_with_timeout(ASK_S, query_libvirt)
+        memory_kib, cpus, missing, processor = await call_libvirt_with_timeout(ASK_S, query_libvirt)
         networks = await self._networks.refresh_and_get(lines, needs, ASK_S)
         missing = missing.union(needs_with_missing_device(networks))
         local = [each for each in needs if each.startswith(ON_DISK)]
@@ -72,6 +74,7 @@ class Room:
             lacks=self.lacks,
             migration_address=own_address_in_network(self._settings.migrate_network),
             networks=networks,
+            processor=processor,
         )
         if (capacity, needs) == (self._told, self.examined):
             return None

@@ -127,8 +127,8 @@ def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -
     row = s.replica.ledger.placements[WEB]
     row = replace(row, vm=replace(row.vm, later=needs.build_vm_later([], "Nehalem -hle +aes +avx2")))
     assert choose_nodes(s, [row], [N3]).owed == ()
-    refused = [each.refusals for each in choose_nodes(s, [row], [N3], live=True).owed]
-    assert refused == ([] if home_lacks else [(Refusal(Obstacle.NEED, 2, "cpu-feature avx2"),)])
+    refused = [each.refusals[0] for each in choose_nodes(s, [row], [N3], live=True).owed]
+    assert refused == ([] if home_lacks else [Refusal(Obstacle.NEED, 2, "cpu-feature avx2")])
 
 
 def test_a_vm_that_was_given_up_starts_as_soon_as_its_node_has_the_pool():

@@ -1,4 +1,4 @@
-"""What `check` finds about pools, disks and CPUs, against libvirt's test hypervisor."""
+"""What `check` finds about pools and disks, against libvirt's test hypervisor."""
 
 import contextlib
 import subprocess
@@ -12,12 +12,12 @@ from corolistener.effects.vm.audit import Risk, audit_vms, is_fragile_qcow2
 DISK = "<disk type='volume' device='disk'><source pool='{}' volume='{}'/></disk>"
 
 
-def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
+def test_missing_pools_and_volumes() -> None:
     disks = DISK.format("default-pool", "none.img") + DISK.format("nowhere", "a.img")
     disks += "<disk type='block' device='disk'><source dev='/dev/vg0/inactive'/></disk>"
-    text = f"<domain type='kvm'><cpu mode='host-passthrough'/><devices>{disks}</devices></domain>"
+    text = f"<domain type='kvm'><devices>{disks}</devices></domain>"
     (found,) = audit_vms("test:///default", {"a": text.encode()}, ["/dev/vg0"]).values()
-    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True, set(), False)
+    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), set(), False)
 
 
 @pytest.mark.parametrize(
