@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.core.model.needs import TPM_STATE, VARIABLES, needs_of
-from corolistener.core.model.ties import Tie
+from corolistener.core.model.needs import TPM_STATE, VARIABLES, needs_of, ties_of
+from corolistener.core.model.ties import Tie, TieKind
 from corolistener.core.model.vm_later import Need
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.domain_xml import (
@@ -197,6 +197,57 @@ def test_whose_a_vm_is() -> None:
     assert judged(local, Manage.TAGGED, VM.format("manage='yes'", "")) == ({ME}, frozenset(), "")
     assert "device of the node" in judged("<hostdev type='pci'/>", Manage.SHARED)[2]
     assert "/own" in judged("<filesystem><source dir='/own'/></filesystem>", Manage.SHARED)[2]
+
+
+def judged_instance(defined: str, running: str) -> tuple[frozenset[NodeId] | None, list[TieKind], str]:
+    rules = Rules(VmSettings("qemu:///system", Manage.SHARED, DECLARED), ME, POOLS)
+    written = parse_content(frame(defined))
+    live = parse_content(frame(running))
+    vm, why = build_vm_and_why_unmanaged(VmName("web"), written, live, rules, "")
+    return vm.nodes, [each.kind for each in ties_of(vm)], why
+
+
+ROOT = disk("file", "file='/srv/shared/a'")
+
+
+@pytest.mark.parametrize(
+    "device",
+    [
+        disk("file", "file='/srv/shared/b'").replace("vda", "vdb"),
+        disk("block", "dev='/dev/sdc'").replace("vda", "vdb"),
+        disk("file", "file='/own/a.iso'", "cdrom").replace("vda", "sda"),
+        "<hostdev type='usb'/>",
+        "<interface type='hostdev'/>",
+        "<filesystem><driver type='virtiofs'/><source dir='/own'/></filesystem>",
+    ],
+)
+def test_what_is_attached_only_to_the_instance_ties_nothing(device: str) -> None:
+    assert judged_instance(ROOT, ROOT + device) == (None, [], "")
+
+
+def test_a_replaced_disk_ties_its_vm() -> None:
+    assert judged_instance(ROOT, ROOT.replace("/a", "/b")) == (None, [TieKind.LAST_DISKS], "")
+    optional = ROOT.replace("<source ", "<source startupPolicy='optional' ")
+    assert judged_instance(optional, ROOT.replace("/a", "/b"))[1] == [TieKind.LAST_DISKS]
+    local = judged_instance(ROOT, disk("file", "file='/own/a'"))
+    assert local == ({ME}, [TieKind.LAST_DISKS, TieKind.LOCAL_DISK], "not on shared storage: vda: /own/a")
+
+
+@pytest.mark.parametrize(
+    ("source", "tied"),
+    [
+        ("<source startupPolicy='optional'><vendor id='0x1'/><product id='0x2'/></source>", False),
+        ("<source startupPolicy='requisite'><vendor id='0x1'/><product id='0x2'/></source>", True),
+        ("<source startupPolicy='optional'><address bus='1' device='2'/></source>", True),
+    ],
+)
+def test_a_usb_device_ties_its_vm_unless_it_is_optional_and_named(source: str, tied: bool) -> None:
+    assert bool(judged(f"<hostdev type='usb'>{source}</hostdev>", Manage.SHARED)[2]) == tied
+
+
+def test_a_directory_on_the_share_ties_nothing() -> None:
+    assert judged("<filesystem><source dir='/srv/shared/www'/></filesystem>", Manage.SHARED) == (None, {"/srv/shared"}, "")
+    assert judged("<filesystem><source socket='/run/fs'/></filesystem>", Manage.SHARED)[2]
 
 
 # -- the target of a migration

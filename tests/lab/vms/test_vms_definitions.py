@@ -160,25 +160,55 @@ def test_a_vm_on_a_local_disk_never_starts_from_the_shared_copy_unless_forced() 
         wait_for(lambda: n1.cli("plan", "--lose", "n2", check=False).stdout.count("1 of 1 VM"), "it is relocatable again")
 
 
-def test_a_vm_waits_if_its_definition_lacks_a_disk_that_it_ran_with() -> None:
+def start_with_scsi(made: Vms, node: Node, disk: str = "") -> None:
+    made.cluster.storage.create_image("web")
+    node.hypervisor.define("web", domain_xml("web").replace("<controller", f"{disk}<controller type='scsi'/><controller", 1))
+    node.hypervisor.virsh("start", "web")
+    made.cared_for("web")
+
+
+def scsi_disk(image: str) -> str:
+    return DISK.format(image=image).replace("'hda' bus='ide'", "'sdb' bus='scsi'")
+
+
+def attach(node: Node, image: str, scope: str = "--live") -> None:
+    node.path("/tmp/data.xml").write_text(scsi_disk(image))
+    node.hypervisor.virsh("attach-device", "web", "/tmp/data.xml", scope)
+
+
+def test_a_vm_waits_if_its_definition_names_a_disk_that_it_has_replaced() -> None:
     with vms(nodes=1, timers=CALM) as made:
         n1 = made.node(1)
-        made.cluster.storage.create_image("web")
-        n1.hypervisor.define("web", domain_xml("web").replace("<controller", "<controller type='scsi'/><controller", 1))
-        n1.hypervisor.virsh("start", "web")
-        made.cared_for("web")
-        data = DISK.format(image=copied(made, "data")).replace("'hda' bus='ide'", "'sdb' bus='scsi'")
-        n1.path("/tmp/data.xml").write_text(data)
-        for how in (("vm", "start", "web", "--force"), ()):
-            n1.hypervisor.virsh("attach-device", "web", "/tmp/data.xml", "--live")
+        made.cluster.storage.create_image("old")
+        start_with_scsi(made, n1, scsi_disk(f"{SHARED}/old.img"))
+        data = copied(made, "data")
+        for image in (f"{SHARED}/old.img", data):
+            n1.hypervisor.virsh("detach-disk", "web", "sdb", "--live")
+            attach(n1, data)
             wait_for(lambda: "data.img" in shown(n1)["advice"], "the cluster knows the disk")
             os.kill(n1.hypervisor.processes()["web"], signal.SIGKILL)
             wait_for(lambda: shown(n1)["why"] == "disks", "it waits")
             assert "data.img" in refused(n1, "vm", "start", "web")
-            n1.cli(*how) if how else n1.hypervisor.virsh("attach-device", "web", "/tmp/data.xml", "--config")
+            if image == data:
+                n1.hypervisor.define("web", n1.hypervisor.virsh("dumpxml", "web").replace("old.img", "data.img"))
+            else:
+                n1.cli("vm", "start", "web", "--force")
             made.runs_on("web", n1)
-            assert len(disks(n1)) == (1 if how else 2)
+            assert image in disks(n1)
             wait_for(lambda: shown(n1)["state"] == "running" and not shown(n1)["advice"], "nothing is left to decide")
+
+
+@pytest.mark.long
+def test_a_local_disk_that_only_the_instance_has_prevents_a_migration_but_no_failover() -> None:
+    with vms(timers=CALM) as made:
+        n1, n2, n3 = made.cluster.nodes
+        start_with_scsi(made, n3)
+        shutil.copy(made.cluster.storage.image("web"), n3.path(LOCAL))
+        attach(n3, LOCAL)
+        wait_for(lambda: LOCAL in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the cluster knows the disk")
+        assert "vm relocate web" in refused(n1, "vm", "migrate", "web")
+        await_lost(n1, n3)
+        wait_for(lambda: n1.hypervisor.running() | n2.hypervisor.running() == {"web"}, "it fails over")
 
 
 def test_saved_memory_is_neither_dropped_in_silence_nor_used_late() -> None:
