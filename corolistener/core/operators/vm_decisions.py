@@ -10,7 +10,7 @@ from corolistener.core.operators import move_requests, start_requests, stop_requ
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import closed, inputs, storage
+from corolistener.core.placement import closed, storage
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
@@ -23,7 +23,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
     VmRequest,
 )
-from corolistener.core.recovery import migration, voluntary
+from corolistener.core.recovery import voluntary
 from corolistener.ids import NodeId, VmName
 
 
@@ -104,11 +104,7 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
         raise start_requests.unmanaged_vm_refusal(s, name, row.node, instance)
     if live and not storage.hangs_for_vm(s, row) and (silent := closed.describe_silent_libvirt(s, row.node)):
         raise Refusal("immovable", f"{name} cannot be migrated: {silent}")  # a relocation needs that libvirt too
-    if live and (
-        why := "its storage hangs"
-        if storage.hangs_for_vm(s, row)
-        else migration.why_not_movable_yet(s, row) or inputs.why_immovable(s, row)
-    ):
+    if live and (why := voluntary.why_not_migratable(s, row, ordered=True)):
         mend = commands.vm_command("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:

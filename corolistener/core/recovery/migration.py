@@ -105,7 +105,7 @@ def _end_cold_move_if_target_lost(
 
 def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     """Return the row that restarts a VM on its node, if it was shut down for a move and its last state cannot be copied."""
-    if row.live or row.node in lost or not needs.state_kinds_of(row.vm):
+    if row.live or row.node in lost or not needs.state_kinds_of(row.vm) or _is_saved_on_source(s, row):
         return None
     why = dict(s.group.peers[row.node].inventory.belongings.failed).get(row.vm.name)
     return _record_failed_move(s, row, Report(row.vm, None, stuck=why), Ending.BOOT, lost, now) if why else None
@@ -182,6 +182,8 @@ def _abandon_move(s: RecoveryScope, row: Placed) -> Placed:
 
 def _place_vanished_vm(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
     """Return the new row of a moving VM of which neither node has an instance."""
+    if _is_saved_on_source(s, row):
+        return replace(_with_move_ended_on(row, row.node), on=False)
     off = _was_shut_down_by_user(s, row)
     if off and needs.ties_of(row.vm) and row.to not in lost and restarts.may_boot_on_target(s, row):
         return replace(_with_move_ended_on(row, row.to), on=False)
@@ -196,7 +198,7 @@ def _place_vanished_vm(s: RecoveryScope, row: Placed, lost: set[NodeId], now: In
 
 def _restart_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
     """Return the row that boots the VM on the target of its move, or None if it would lack data there."""
-    if moves.is_abandoned(row) or not restarts.may_boot_on_target(s, row):
+    if moves.is_abandoned(row) or _is_saved_on_source(s, row) or not restarts.may_boot_on_target(s, row):
         return None
     return _log_move_and_clear_retries(
         s,
@@ -221,6 +223,11 @@ def _log_move_and_clear_retries(s: RecoveryScope, row: Placed) -> Placed:
     s.planning.spare_attempts.pop(row.vm.name, None)
     s.out.log(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
     return row
+
+
+def _is_saved_on_source(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether a user has saved the VM's memory. A boot would discard it."""
+    return row.node in s.group.present and row.vm.name in s.group.peers[row.node].inventory.saved
 
 
 def _was_shut_down_by_user(s: RecoveryScope, row: Placed) -> bool:
@@ -372,6 +379,8 @@ def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
     if wishes.wants_instance_ended(s, row):
         return "it is being restarted"
+    if row.vm.name in s.group.peers[row.node].inventory.ended or _is_saved_on_source(s, row):
+        return "its user has just ended or saved it"
     if report is not None and (_is_about_to_resume(s, row, report) or _has_resume_wish(s, row, report)):
         return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""

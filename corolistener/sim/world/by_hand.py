@@ -6,7 +6,10 @@ from corolistener.core.protocol.actions import Answer, EditVm
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.sim.world.users import Rest
 from corolistener.sim.world.vms import VmWorld, call_once_cluster_knows
+
+SAVE_MS = 2000
 
 
 def press_power_button(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
@@ -24,6 +27,22 @@ def resume_vm(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
     instance = vm_world.nodes[node].hypervisor.instances.get(name)
     if instance is not None and not instance.running:
         vm_world.start_vm_by_hand(name, node)
+
+
+def save_vm(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
+    """Simulate `virsh managedsave`. The VM must not boot afterwards."""
+    vm_world.users.wanted[name] = False
+    vm_world.users.shut_down.add(name)
+    vm_world.users.began.pop(name, None)
+    vm_world.users.paused.pop(name, None)
+    vm_world.nodes[node].hypervisor.save_by_hand(name, SAVE_MS)
+
+
+def start_paused(vm_world: VmWorld, name: VmName, node: NodeId) -> None:
+    """Simulate `virsh start --paused`. The VM must stay paused."""
+    instance = vm_world.nodes[node].hypervisor.start_paused_by_hand(vm_world.users.vms[name])
+    vm_world.users.wanted[name] = True
+    vm_world.users.paused[name] = Rest(node, instance, vm_world.world.daemons.get(node), sure=True)
 
 
 def set_policy(vm_world: VmWorld, at: NodeId, request: PolicyRequest) -> int:
