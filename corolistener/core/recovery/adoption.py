@@ -340,7 +340,7 @@ def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
         if row.frozen and outside.mark_of(row.vm):
             continue  # it may have migrated to a member without the hook, and `_place_where_found` places only a VM that is on
         if row.node == node and row.on and not row.to and member_reports.has_seen_current_row(s, name, node):
-            draft.put_row(replace(row, on=False))
+            draft.put_row(replace(row, on=False, tried=()))
     for name in peer.inventory.undefined:
         row = draft.row_by_name(name)
         if (

@@ -59,8 +59,8 @@ def conclude_moves(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[Vm
     """Return the new rows of VMs whose move has ended or needs new reports. `lost`: nodes that are proven to run nothing."""
     ledger = s.replica.ledger
     s.planning.in_transit_since = {name: since for name, since in s.planning.in_transit_since.items() if name in ledger.moving}
-    s.planning.failed_to = {name: nodes for name, nodes in s.planning.failed_to.items() if name in ledger.placements}
-    s.planning.spare_attempts = {name: left for name, left in s.planning.spare_attempts.items() if name in ledger.placements}
+    noted = {*s.planning.failed_to, *s.planning.spare_attempts, *s.planning.retry_at}
+    s.planning.forget_vms(name for name in noted if name not in ledger.placements or not ledger.placements[name].on)
     rows = {name: ledger.placements[name] for name in sorted(ledger.moving)}
     found = {name: _conclude_move(s, row, lost, now) for name, row in rows.items() if not row.frozen}
     return {name: row if row.to else moves.without_move_marks(row) for name, row in found.items() if row is not None}

@@ -92,7 +92,7 @@ class Planning:
             self.spare_attempts[name] = attempts - 1
 
     def forget_vms(self, names: Iterable[VmName]) -> None:
-        """Keep the delays and failures of removed VMs from the next VMs with their names."""
+        """Keep the delays and failures of removed or stopped VMs from the next instances with their names."""
         for name in names:
             self.cancel_back_off(name)
             self.unfit.pop(name, None)

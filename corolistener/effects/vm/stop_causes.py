@@ -31,6 +31,7 @@ class Ends:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._asked: dict[VmName, float] = {}
+        self._obeyed: set[VmName] = set()
         self._pressed: set[VmName] = set()
         self._turned_off: dict[VmName, int] = {}
         self._ended: dict[VmName, bool] = {}
@@ -40,8 +41,15 @@ class Ends:
         """The VMs whose instance a revert has ended, until a read shows what has followed."""
 
     def record_own_stop_request(self, name: VmName, within_s: float = math.inf) -> None:
-        """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
-        self._asked[name] = self._clock() + within_s
+        """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon.
+
+        The call's end sets that deadline. If the instance has stopped by then, a later stop belongs to the next instance.
+        """
+        if within_s != math.inf and name in self._obeyed:
+            self._asked.pop(name, None)
+        else:
+            self._asked[name] = self._clock() + within_s
+        self._obeyed.discard(name)
 
     def set_power_button_pressed(self, name: VmName, pressed: bool) -> None:
         """Record whether a daemon has pressed the instance's power button. That explains a shutdown, but no destroy or save."""
@@ -68,7 +76,9 @@ class Ends:
         ours = self._asked.get(name, -math.inf) >= self._clock()
         ours = ours or (name in self._pressed and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
         self._pressed.discard(name)
-        if self._asked.get(name) != math.inf:  # inf means that our stop call is still running and has no deadline yet
+        if self._asked.get(name) == math.inf:  # our stop call is still running and has no deadline yet
+            self._obeyed.add(name)
+        else:
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN

@@ -180,5 +180,6 @@ class Failures:
         self.reset_attempts()
         self.exhausted = 0
         self.crashes = 0
+        self.marks = 0
         self.why = ""
         self.retry_at = self.again_at = Instant(0)

@@ -87,6 +87,7 @@ class PauseState:
     def on_instance_gone(self) -> None:
         """Forget the pause of an instance that no longer exists."""
         self.cause = Pause.OTHER
+        self.unlogged = False
         self.labelled = False
         self.ours = False
         self.woken = False
