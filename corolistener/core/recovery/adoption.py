@@ -235,16 +235,25 @@ def is_edit_pending(s: RecoveryScope, row: Placed) -> bool:
 def _check_vm_should_run(draft: Draft, node: NodeId, report: Report) -> bool:
     """Return whether the report shows that the user wants the VM to run.
 
-    That is true if the VM is running. It is also true if the node suspended the VM for lack of a lease, provided that no other
-    member has an instance. If another member might have an instance, the report is checked again in each pass.
+    That is true if the VM is running. It is also true if its user has started it paused, or the node suspended it for lack of a
+    lease, provided that no other member has an instance. If another member might have one, the report is checked again in each
+    pass.
     """
     by_node = report.brought or (report.pause == Pause.NODE.value and not report.generation)
-    if not by_node or report.state is not VmState.SUSPENDED:
+    if report.state is not VmState.SUSPENDED or not (by_node or _is_started_paused(draft, node, report)):
         return report.state is VmState.RUNNING
     alone = rogues.has_no_instance_elsewhere(draft.s, report.vm, node)
     if not alone:
         draft.again.add(node)
     return alone
+
+
+def _is_started_paused(draft: Draft, node: NodeId, report: Report) -> bool:
+    """Return whether a user has a paused instance of a VM that is not on. The end of the former instance is recorded first."""
+    if report.pause != Pause.USER.value or report.vm.name in draft.s.group.peers[node].inventory.ended:
+        return False
+    row = draft.row_of(report.vm)
+    return row is None or (not row.on and report.generation in (0, row.generation))
 
 
 def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> None:

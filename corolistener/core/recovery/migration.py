@@ -399,8 +399,8 @@ def _is_about_to_resume(s: RecoveryScope, row: Placed, report: Report) -> bool:
     stumbled = (
         report.pause == Pause.IO_ERROR.value and not report.immovable and not storage.failures_affecting_vm(s, row.vm, row.node)
     )
-    suspended = report.state is VmState.SUSPENDED and (stumbled or not report.pause)
-    return suspended and report.generation == row.generation and not failing
+    suspended = report.state is VmState.SUSPENDED and (stumbled or report.pause in (Pause.OTHER.value, Pause.NODE.value))
+    return suspended and report.generation in (0, row.generation) and not failing
 
 
 def choose_other_node(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:

@@ -25,7 +25,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Listed, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import brought
+from corolistener.core.vms import brought, pauses
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
@@ -40,6 +40,7 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
     another member could adopt a reported VM in the meantime. The ledger would then no longer show that the VM was unknown to
     other nodes.
     """
+    upto = replication.committed_index(s)
     for name in s.instances.vms if only is None else s.instances.vms.keys() & only:
         instance = s.instances.vms[name]
         was_foreign = instance.foreign
@@ -50,6 +51,8 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
         row = s.replica.ledger.row_of(instance.vm)
         instance.fresh = fresh_memory_generation(s, instance, row)
         brought.detect_migration_from_outside(s, instance, row)
+        if sure and is_unclaimed_by_cluster(s, instance, row) and replication.is_committed(s, name, upto):
+            s.instances.turn += pauses.attribute_unclaimed_pause(instance)
 
 
 def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:

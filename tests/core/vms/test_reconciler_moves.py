@@ -132,9 +132,15 @@ def test_a_suspended_source_with_a_migration_in_flight_is_not_quiet():
 
 
 def test_a_guest_that_has_arrived_paused_is_reported_as_immovable():
-    side = Side(SOURCE)
+    side = Side(TARGET, row=MOVING)
     side.sees(SUSPENDED, Pause.USER)
     assert "could crash" in side.inventory.instances[0].immovable
+
+
+def test_a_guest_that_was_started_paused_can_migrate():
+    side = Side(SOURCE)
+    side.sees(SUSPENDED, Pause.USER)
+    assert not side.inventory.instances[0].immovable
 
 
 def test_no_label_keeps_the_latch_waiting_behind_a_job():

@@ -17,14 +17,17 @@ from corolistener.effects.vm.settings import VmSettings
 XML = "<domain type='test'><name>saved</name><memory>1024</memory><os><type>hvm</type></os></domain>"
 
 
-def test_a_pause_that_has_ended_during_the_read_is_no_failure():
+def test_a_pause_that_has_ended_during_the_read_is_no_failure(monkeypatch):
     read_before = libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_SAVE
     with contextlib.closing(libvirt.open("test:///default")) as connection:
         domain = connection.createXML(XML)
         try:
             assert find_pause_reason(domain, *read_before, Content(""), Qemu()) is Pause.BUSY
             domain.suspend()
-            assert find_pause_reason(domain, *read_before, Content(""), Qemu()) is Pause.OTHER
+            assert find_pause_reason(domain, *read_before, Content(""), Qemu()) is Pause.BUSY
+            unchanged = Qemu()
+            monkeypatch.setattr(unchanged, "read_state_and_reason", lambda domain: read_before)
+            assert find_pause_reason(domain, *read_before, Content(""), unchanged) is Pause.OTHER
         finally:
             domain.destroy()
 

@@ -19,6 +19,7 @@ class PauseState:
     - `woken`: True if an operator asked to resume the VM after its user had paused it, or to wake its guest.
     - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
     - `from_birth`: True if this process has seen the instance appear paused, and has neither seen it run nor resumed it.
+    - `migrated`: True if a move has brought the instance.
     - `troubles`: the number of consecutive pauses caused by failures. The last such pause began at `troubled_at`.
     - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
     """
@@ -30,6 +31,7 @@ class PauseState:
     woken: bool = False
     unseen: bool = False
     from_birth: bool = False
+    migrated: bool = False
     troubles: int = 0
     troubled_at: Instant = Instant(0)
     elsewhere: int = 0
@@ -59,8 +61,10 @@ class PauseState:
 
     # -- reports of the hypervisor
 
-    def mark_from_birth(self) -> None:
+    def on_instance_appeared(self, migrated: bool, suspending: bool) -> None:
         self.from_birth = True
+        self.migrated = migrated
+        self.ours = suspending
 
     def on_report(self, labelled: bool) -> None:
         self.labelled = labelled
