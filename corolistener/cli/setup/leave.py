@@ -78,6 +78,8 @@ def run(args: argparse.Namespace) -> int:
         session.warn_of_resets(daemon, [me])
         if not args.force and (why := find_leave_obstacle(daemon, status)):
             raise RequestRefused("needed", why)
+        if args.remove and not args.force and (why := _why_stopped_vm_needs_node(daemon, me)):
+            raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.fetch_vm_summary(daemon)["unmanaged"] if each["node"] in (None, me)]
         _print_warnings(args, daemon, me)
     remains = last_copies.describe_leftover_data(status.get("mirrors", ()), me, "this machine")
@@ -203,6 +205,15 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_text.join_words(stay)}: `corolistener plan --lose {word}` says why"
+    return ""
+
+
+def _why_stopped_vm_needs_node(daemon: Client, me: NodeId) -> str:
+    """Return which stopped VM no other node could start after this node's removal, or ''. The master hands the others over."""
+    for vm in session.fetch_vms(daemon)["vms"]:
+        if vm["node"] == me and not vm["on"] and vm["bound"]:
+            forget = commands.vm_command("forget", vm["name"])
+            return f"{vm['name']} is off, and only this node has {vm['bound']}: start and migrate it, or run `{forget}`"
     return ""
 
 

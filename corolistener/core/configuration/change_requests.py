@@ -87,16 +87,16 @@ def on_change_proposed(s: ConfigurationScope, sender: NodeId, message: Proposed)
 
 
 def reserved_node_ids(s: ConfigurationScope) -> tuple[NodeId, ...]:
-    """Return the ids whose next owner would inherit a VM's rules, a maintenance or the results of drills.
+    """Return the ids whose next owner would inherit a VM, its rules, a maintenance or the results of drills.
 
-    A node on which a VM is still placed is left out. It keeps its vote, so a further id could cost the quorum.
+    A node that has a VM and is not dismissed yet is left out. It keeps its vote, so a further id could cost the quorum.
     """
     ledger = s.replica.ledger
-    named = {*ledger.maintenance, *drill_results.nodes_with_results(ledger)}
+    named = {*ledger.nodes_with_vms(), *ledger.maintenance, *drill_results.nodes_with_results(ledger)}
     for row in ledger.placements.values():
         named.update(row.vm.nodes or ())
         named.update(preferences.preferences_of(row.vm).scores)
-    return tuple(node for node in sorted(named) if not ledger.at.get(node))
+    return tuple(node for node in sorted(named) if not (ledger.at.get(node) and node in ledger.known))
 
 
 def validate_prepared_file(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
@@ -135,10 +135,9 @@ def _advice_to_keep_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     ledger = s.replica.ledger
     listed = {entry.id for entry in (*cluster.nodes, *s.in_force.nodes)}
     for node in sorted(ledger.known.keys() - listed):
-        if rows := list(ledger.placements_on(node)):
-            why = f"the removed node {node} keeps its vote while {rows[0].vm.name} is placed on it"
-            place = f"`corolistener node add --id {node} ADDRESS` gives the new machine its place and its VMs"
-            return f"{why}; start that VM elsewhere, or stop and forget it; or {place}"
+        if ledger.at.get(node) and ledger.proof_about(node) is None:
+            why = f"the removed node {node} keeps its vote while it may run {min(ledger.at[node])}"
+            return f"{why}; switch it off, and run `corolistener fence --confirm {node}`"
     return "first start the nodes that are off, and add fewer nodes at a time"
 
 
@@ -146,9 +145,10 @@ def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool
     """Return why the file must not omit a node, or ''. `operators`: True for an operator's change, False for a rollback."""
     ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
     serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
-    for node in (*proofs.nodes_awaiting_recovery(s), *serving):
+    stopped = [node for node in proofs.absent_nodes_with_vms(s) if operators and s.nodelist_entry(node) is not None]
+    for node in (*proofs.nodes_awaiting_recovery(s), *serving, *stopped):
         if node not in listed and ledger.proof_about(node) is None:
-            names = ", ".join(row.vm.name for row in ledger.placements_on(node) if row.on) or "the service"
+            names = ", ".join(row.vm.name for row in ledger.placements_on(node)) or "the service"
             word = presence.command_argument(s, node)
             mend = f"`corolistener fence {word}`, or switch it off and `corolistener fence --confirm {word}`"
             return f"{presence.node_name(s, node)} may still run {names}, and nothing proves that it does not: {mend}"

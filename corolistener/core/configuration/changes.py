@@ -84,6 +84,8 @@ class Changes:
     """The last rollback. It is only shown to operators, and is lost when the daemon exits."""
     retired: set[NodeId] = field(default_factory=set)
     """The nodes that this daemon has seen removed for good. Any other unlisted node may return with a new address."""
+    relisted_by: Instant = Instant(0)
+    """Until this time, an unlisted node that is not retired keeps its VMs."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
         """Return whether this file was withdrawn. The cluster must not adopt such a file, even if a node still has it."""

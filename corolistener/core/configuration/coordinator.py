@@ -22,6 +22,8 @@ from corolistener.ids import Instant, NodeId, Ticket
 GIVE_UP_NEWER = 2
 WITHDRAW_TRIES = 6
 RELOAD_AGAIN_MS = 30_000
+RELIST_MS = 60_000
+"""The time that `node edit --address` has between its two changes."""
 
 
 def on_corosync_gone(s: ConfigurationScope, fact: CorosyncGone, now: Instant) -> None:
@@ -98,11 +100,13 @@ def on_file_changed_externally(s: ConfigurationScope, cluster: Cluster) -> None:
         s.in_force = InForce(cluster.id, cluster.nodes)
 
 
-def _record_retired_nodes(s: ConfigurationScope, message: Committed) -> None:
+def _record_retired_nodes(s: ConfigurationScope, message: Committed, now: Instant) -> None:
     """Update `Changes.retired` for a committed file. A pushed file retires no node, because `node edit --address` unlists its
     node that way."""
     if s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_REMOVED.value:
         s.changes.retired |= {entry.id for entry in s.in_force.nodes}
+    elif {entry.id for entry in s.in_force.nodes} - {entry.id for entry in message.nodes}:
+        s.changes.relisted_by = Instant(now + RELIST_MS)
     s.changes.retired -= {entry.id for entry in message.nodes}
 
 
@@ -115,7 +119,7 @@ def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed,
     _forget_failed_rollback(s)
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
     only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
-    _record_retired_nodes(s, message)
+    _record_retired_nodes(s, message, now)
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
     s.out.log(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
@@ -308,5 +312,5 @@ def next_deadlines(s: ConfigurationScope) -> list[Instant]:
     if s.changes.withdrawn is not None:
         at.append(s.changes.withdrawn.until)
     if s.role.acting:
-        at.append(s.changes.reload_at)
+        at += [s.changes.reload_at, s.changes.relisted_by]
     return at

@@ -3,6 +3,7 @@
 from collections.abc import Container
 
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model import origin
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, Trouble
 from corolistener.core.model.rows import Placed, is_same_term
@@ -91,6 +92,8 @@ def is_name_reusable(s: LedgerScope, row: Placed) -> bool:
     """Return True if the VM's name can be reused: the VM was shut down and undefined, and no member has its instance."""
     if row.on or row.to or row.frozen or not has_released_vm(s, row, row.node):
         return False
+    if origin.is_elsewhere(row.vm, row.node) and row.vm.name not in s.group.peers[row.node].inventory.undefined:
+        return False  # its node has never had the definition
     peers = [s.group.peers[node].inventory for node in s.group.present]
     free = row.node not in nodes_with_dormant_vm(s, row) and all(said.instance_of(row.vm) is None for said in peers)
     return free and all(is_inventory_complete(s, node) for node in s.group.present)

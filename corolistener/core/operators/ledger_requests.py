@@ -134,7 +134,7 @@ def _is_in_ledger(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
-            needed = {*proofs.nodes_awaiting_recovery(s), *side.nodes_with_failed_fence(s), *s.guard.live}
+            needed = {*proofs.absent_nodes_with_vms(s), *side.nodes_with_failed_fence(s), *s.guard.live}
             return node not in needed or s.replica.ledger.proof_about(node) is not None
         case AlarmAsked():
             return not relocation.would_change_panic(_alarm_message(event), s.replica.ledger.panic)

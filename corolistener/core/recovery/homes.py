@@ -53,12 +53,12 @@ def without_homes(rows: Iterable[Placed]) -> tuple[Placed, ...]:
 
 
 def rows_clearing_stale_homes(s: RecoveryScope) -> tuple[Placed, ...]:
-    """Return new rows for the VMs that are at home, or on a node that they prefer to it, or whose home is no node any more."""
+    """Return new rows for the VMs that are at home, or on a node that they prefer to it."""
     found = []
     for name in sorted(s.replica.ledger.returning):
         row = s.replica.ledger.placements[name]
         home, held, failures = row.later.marks
         better = not held and preferences.node_score(row.vm, row.node) > preferences.node_score(row.vm, home)
-        if home and not row.to and (home == row.node or better or s.nodelist_entry(home) is None):
+        if home and not row.to and (home == row.node or better):
             found.append(with_marks(row, Marks(held=held and home == row.node, failures=failures)))
     return tuple(found)

@@ -11,12 +11,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple
 
-from corolistener.core.fencing import drill_results, schedule
-from corolistener.core.ledger import copies, replication, sync
+from corolistener.core.fencing import schedule
+from corolistener.core.ledger import copies, replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import arming
-from corolistener.core.model.rows import EMPTY, Maintenance, Panic, Placed, Proven, Rows, Version
+from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.model.vm import Capacity
 from corolistener.core.placement import choices, inputs, networks
@@ -32,6 +32,7 @@ from corolistener.core.recovery import (
     fulfilment,
     homes,
     migration,
+    retirement,
     stranded,
     voluntary,
 )
@@ -52,59 +53,9 @@ def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows
         or (EMPTY if halted else drift.next_tie_changes(s, now))
     )
     rows = rows or asked() or (EMPTY if halted else _plan_vm_changes(s, now) or voluntary.advance_agenda(s, keeps, now))
-    rows = rows or _dismiss_unlisted_node(s) or copies.record_safe_offers(s)
+    rows = rows or retirement.next_change(s, now) or copies.record_safe_offers(s)
     if rows:
         replication.propose_change(s, rows)
-
-
-def _dismiss_unlisted_node(s: RecoveryScope) -> Rows:
-    """Return the change that removes a lost node from the ledger. The node must have no VMs and must not be in the nodelist.
-
-    The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
-    This ensures that every majority before the removal overlaps with every majority after the removal.
-    A node that is out of sync stays so until its removal is committed, because that commit would otherwise need its vote.
-    """
-    if (
-        replication.committed_index(s) < s.replica.version.index
-        or s.local_file.file != s.in_force.file
-        or not s.transaction.idle
-    ):
-        return EMPTY
-    listed = {entry.id for entry in s.in_force.nodes}
-    ledger = s.replica.ledger
-    out = sync.nodes_in_state(ledger, sync.OUT)
-    for node in sorted({*ledger.known, *out} - listed):
-        if presence.is_present(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
-            continue
-        if node in ledger.known:
-            s.out.log(NoteCode.DISMISSED, node=node)
-        stays_out = node in out and node in ledger.known
-        marks = () if stays_out else sync.row_removals(s, node)
-        return Rows(dismissed=(node,), maintenance=_lasting_maintenance(s, node), extras=marks)
-    return _retired_node_cleanup(s, listed)
-
-
-def _lasting_maintenance(s: RecoveryScope, node: NodeId) -> tuple[Maintenance, ...]:
-    """Return the operator's maintenance of an unlisted node that may return with a new address. A dismissal would end it."""
-    row = s.replica.ledger.maintenance.get(node)
-    if row is None or row.incarnation or node in s.changes.retired:
-        return ()
-    return (row,)
-
-
-def _retired_node_cleanup(s: RecoveryScope, listed: set[NodeId]) -> Rows:
-    """End the maintenance and the drill results of a node that is removed for good. A new node may then get its id.
-
-    A failed drill must count until the node is proven off.
-    """
-    ledger = s.replica.ledger
-    for node in sorted(s.changes.retired - listed):
-        if presence.is_present(s, node) or (node in ledger.known and ledger.proof_about(node) is None):
-            continue
-        recalled = (node,) if node in ledger.maintenance else ()
-        if rows := Rows(recalled=recalled, extras=drill_results.rows_to_remove_node(ledger, node)):
-            return rows
-    return EMPTY
 
 
 class PlanningInputs(NamedTuple):

@@ -63,11 +63,17 @@ def _another_ticket(s: State) -> None:
     s.transaction.ticket = Ticket(8)
 
 
-@pytest.mark.parametrize("change", [_proven, _shut_down, _elsewhere, _our_own, _another_ticket])
+@pytest.mark.parametrize("change", [_proven, _elsewhere, _our_own, _another_ticket])
 def test_and_else_it_may_go(change: Callable[[State], None]) -> None:
     s = rewriting()
     change(s)
     assert change_requests.validate_prepared_file(s, T, WITHOUT) is WITHOUT
+
+
+def test_a_node_with_a_stopped_vm_needs_a_proof_too() -> None:
+    s = rewriting()
+    _shut_down(s)
+    assert change_requests.validate_prepared_file(s, T, WITHOUT).why.startswith("node 3 may still run a,")
 
 
 def test_what_failed_or_leaves_nobody_out_is_as_it_was() -> None:
