@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from corolistener.core import pass_gate, reactions
-from corolistener.core.configuration import coordinator, shared_settings
+from corolistener.core.configuration import change_requests, coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import (
@@ -165,6 +165,8 @@ def _advance_config_changes(s: State, now: Instant) -> Deadlines:
 def _answer_requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
     grants.answer_settled_grants(s, now)
+    vm_requests.refuse_orphaned_requests(s)
+    change_requests.abandon_orphaned_requests(s)
     unanswered = *s.changes.requests.expire_overdue(now, s.out), *s.requests.asked.expire_overdue(now, s.out)
     return *unanswered, *ledger_requests.answer_finished_requests(s, now), *results.answer_finished_requests(s, now)
 

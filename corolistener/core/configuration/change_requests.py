@@ -75,8 +75,22 @@ def on_master_changed(s: ConfigurationScope, fact: MasterChanged, now: Instant) 
     s.changes.requests.abandon_all("master-changed", "the master has changed", s.out)
 
 
+def master_incarnation(s: ConfigurationScope) -> str:
+    """Return which process is master; '' if there is none, or it is restarting."""
+    master = s.elected.master
+    return s.group.peers[master].incarnation if master is not None and master in s.group.present else ""
+
+
+def abandon_orphaned_requests(s: ConfigurationScope) -> None:
+    """Fail this node's requests whose master has ended. The next one may complete a change that was offered."""
+    for number in s.changes.requests.pop_orphans(master_incarnation(s)):
+        s.changes.requests.answer_outcome_unknown(number, "master-changed", "the master is away", s.out)
+
+
 def on_change_proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
     """On the master, queue an operator's change, or refuse it if the master is busy."""
+    if sender == s.me:
+        s.changes.requests.handlers[message.request] = master_incarnation(s)
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.transaction.queue) >= QUEUE_MOST:

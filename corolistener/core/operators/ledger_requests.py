@@ -19,6 +19,7 @@ from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked, RecoveryAsked
 from corolistener.core.protocol.messages import Alarm, Confirm, OpenLedger, Recover
+from corolistener.core.protocol.open_requests import MASTER_RESTARTS
 from corolistener.core.recovery import disarming, relocation
 from corolistener.ids import Instant, NodeId
 
@@ -91,7 +92,7 @@ def _why_confirm_is_refused(s: OperatorsScope, node: NodeId) -> str:
         return f"{presence.node_name(s, node)} is here: only a node that is gone can be confirmed; {way}"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
         return f"{presence.node_name(s, node)} never was part of this cluster's quorum"
-    return alone.why_half_is_barred(s)
+    return MASTER_RESTARTS if s.elected.master in s.group.pending else alone.why_half_is_barred(s)
 
 
 def _why_opening_is_refused(s: OperatorsScope, now: Instant) -> str:

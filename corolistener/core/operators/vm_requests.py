@@ -2,6 +2,7 @@
 
 from typing import assert_never
 
+from corolistener.core.configuration import change_requests
 from corolistener.core.fencing import drill_results
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
@@ -26,7 +27,7 @@ from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.mirrors import MirrorRequest
-from corolistener.core.protocol.open_requests import refusal_for_older_member, refusal_without_master
+from corolistener.core.protocol.open_requests import MASTER_RESTARTS, refusal_for_older_member, refusal_without_master
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
@@ -72,12 +73,20 @@ def on_answer_delivered(s: OperatorsScope, message: Granted | Refused) -> None:
         return
     match message:
         case Granted():
+            s.requests.asked.handlers.pop(message.request, None)
             results.record_state_at_grant(s, message)
             grants.on_grant_received(s, message)
         case Refused(code=code, why=why):
             s.requests.asked.send_final_answer(message.request, code, (("why", why),), s.out)
         case _:
             assert_never(message)
+
+
+def refuse_orphaned_requests(s: OperatorsScope) -> None:
+    """Refuse this node's requests whose master has ended without an answer. It sends a grant before it changes anything."""
+    if s.quorate and s.group.settled:
+        for number in s.requests.asked.pop_orphans(change_requests.master_incarnation(s)):
+            s.requests.asked.send_final_answer(number, "busy", (("why", MASTER_RESTARTS),), s.out)
 
 
 # -- delivered requests
@@ -94,6 +103,8 @@ def on_request_delivered(s: OperatorsScope, sender: NodeId, message: RequestForw
             s.requests.edits[ticket] = sender, message.request
             s.out.emit(EditVm(ticket, request.name, request.policy, row.vm.uuid))
         return
+    if sender == s.me and message.request in s.requests.asked:
+        s.requests.asked.handlers[message.request] = change_requests.master_incarnation(s)
     if s.elected.master != s.me:
         return
     if (sender, message) in s.requests.queue:  # a leaving node repeats its request until the ledger has it
@@ -249,5 +260,5 @@ def on_view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def on_master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
-    """Discard queued requests, because the master has changed. The requests time out and must be sent again."""
+    """Discard queued requests, because the master has changed. Their nodes refuse them."""
     s.requests.discard_queue()

@@ -1,7 +1,9 @@
 """Forwards operator requests to the master. Every request gets exactly one final answer within a time limit.
 
-If the master is lost, the outcome is unknown. `fence --confirm`, `panic` and `recover` do not come this way, because they are
-needed when no master can act. Every member keeps them, and the asked node answers when the ledger shows the result.
+If the master's daemon ends, its requests are refused at once. Without a quorum, the outcome is unknown.
+
+`fence --confirm`, `panic` and `recover` do not come this way, because they are needed when no master can act. Every member
+keeps them, and the asked node answers when the ledger shows the result.
 """
 
 from collections.abc import Iterable
@@ -11,6 +13,8 @@ from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId
+
+MASTER_RESTARTS = "the master is restarting or has changed; ask again in a moment"
 
 
 def refusal_without_master(number: int, quorate: bool, master: NodeId | None) -> Answer | None:
@@ -32,10 +36,11 @@ class OpenRequests:
     """Requests that were made at this node and have no final answer yet.
 
     `listing`: the command that shows whether a request took effect. `until`: maps each request number to the time at which the
-    request times out."""
+    request times out. `handlers`: the incarnation of the master that has received each request, until its answer."""
 
     listing: str
     until: dict[int, Instant] = field(default_factory=dict)
+    handlers: dict[int, str] = field(default_factory=dict)
 
     def __contains__(self, number: int) -> bool:
         return number in self.until
@@ -54,18 +59,25 @@ class OpenRequests:
         if self.until.pop(number, None) is not None:
             out.emit(Answer(number, True, code, fields))
 
+    def pop_orphans(self, master: str) -> list[int]:
+        """Return the requests that no process will answer. `master`: the incarnation of the present master, or ''."""
+        handlers = {number: each for number, each in self.handlers.items() if number in self.until}
+        self.handlers = {number: each for number, each in handlers.items() if master and each == master}
+        return sorted(handlers.keys() - self.handlers.keys())
+
     def abandon_all(self, code: str, why: str, out: Out) -> None:
         """Close all open requests with `code`, because the master will not answer them. The requests may still take effect."""
         for number in list(self.until):
-            self._answer_outcome_unknown(number, code, why, out)
+            self.answer_outcome_unknown(number, code, why, out)
 
     def expire_overdue(self, now: Instant, out: Out) -> Iterable[Instant]:
         """Answer the requests that have timed out. Return the deadlines of the other requests."""
         for number in [number for number, until in self.until.items() if now >= until]:
-            self._answer_outcome_unknown(number, "timed-out", "no answer in time", out)
+            self.answer_outcome_unknown(number, "timed-out", "no answer in time", out)
         return self.until.values()
 
-    def _answer_outcome_unknown(self, number: int, code: str, why: str, out: Out) -> None:
+    def answer_outcome_unknown(self, number: int, code: str, why: str, out: Out) -> None:
+        """Close a request that may still take effect."""
         self.send_final_answer(
             number, code, (("why", f"{why}; look at `corolistener {self.listing}` before asking again"),), out
         )
