@@ -119,6 +119,11 @@ for hook in /etc/libvirt/hooks/qemu.d/corolistener /etc/libvirt/hooks/libxl.d/co
     { read -r _ && read -r mark; } 2>/dev/null <"$hook" || continue
     case $mark in "# libvirt's qemu hook: a VM in the cluster's care"*) rm "$hook" ;; esac
 done
+# The host may sleep again, unless its user has changed our file.
+sleep=/etc/systemd/sleep.conf.d/zz-corolistener.conf
+case $(sha256sum "$sleep" 2>/dev/null) in
+4fa5ae956dcc2ebed51514c6ce7bad2c8625fb79df988cb445a077c120ae4453*) rm "$sleep" ;;
+esac
 link=/usr/local/mgr5/sbin/corolistener
 if [ "$(readlink "$link")" = /usr/lib/corolistener/bin/corolistener ]; then rm "$link"; fi
 

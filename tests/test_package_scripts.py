@@ -11,6 +11,7 @@ from broken_programs import FILTERS, break_programs, in_each_way
 from released import trees
 
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE, PROTOCOL
+from corolistener.host import sleep
 
 CHECKOUT = Path(__file__).parents[1]
 HOOK = CHECKOUT / "vmmgr_hooks/libvirt/qemu"
@@ -161,3 +162,21 @@ def test_a_removal_takes_only_our_hook(tmp_path: Path, file: str, status: int) -
         done = run(tmp_path, f"set -e\n{loop}", status)
         assert (done.returncode, done.stderr) == (0, "")
         assert list(hooks.glob("*/*")) == [hooks / "libxl.d/corolistener"]
+
+
+@each_package
+@pytest.mark.parametrize(
+    ("added", "is_upgrade", "stays"), [("", False, False), ("# mine\n", False, True), ("", True, True)], ids=str
+)
+def test_only_a_removal_lets_the_host_sleep_again(tmp_path, kind, added, is_upgrade, stays):
+    drop_in = tmp_path / sleep.DROP_IN.relative_to("/")
+    write(drop_in, sleep.TEXT.decode() + added)
+    for name in ("py3clean", "systemctl"):
+        write(tmp_path / "bin" / name, "#!/bin/sh\n")
+    if kind == "deb":
+        script = (CHECKOUT / "debian/corolistener.prerm").read_text()
+        done = run(tmp_path, script, 127, "upgrade" if is_upgrade else "remove")
+    else:
+        script = (CHECKOUT / "rpm/corolistener.spec").read_text().partition("%preun\n")[2].partition("\n%postun")[0]
+        done = run(tmp_path, script, 127, "1" if is_upgrade else "0")
+    assert (done.returncode, drop_in.exists()) == (0, stays)

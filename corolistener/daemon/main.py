@@ -54,7 +54,7 @@ from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.state import directories, state_lock
 from corolistener.effects.store import sharing
 from corolistener.errors import ConfigError, CorolistenerError
-from corolistener.host import realtime
+from corolistener.host import realtime, sleep
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.systemd import LONGEST_STOP_S, stop_timeout_s
 from corolistener.host.threads import run_in_thread
@@ -94,6 +94,7 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
     if here is None:
         return 0
     me, cluster, corrected = here
+    sleep.forbid()
     owned = contextlib.ExitStack()
     owned.enter_context(state_lock.hold_directory_lock(settings.paths.state))
     log = Log(settings.log)

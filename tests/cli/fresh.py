@@ -8,8 +8,9 @@ import pytest
 from daemon.serving import STATUS
 
 from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import qdevice_client
 from corolistener.effects.keys import certificates, keys
-from corolistener.host import systemd
+from corolistener.host import sleep, systemd
 from corolistener.host.hypervisor import migration_host
 from corolistener.host.local_node import own_addresses
 
@@ -33,6 +34,8 @@ def prepare(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (root / "libvirt").mkdir(exist_ok=True)
     monkeypatch.setattr(hooks, "DIRECTORY", str(root / "libvirt/hooks"))
     monkeypatch.setattr(migration_host, "CONF", root / "qemu.conf")
+    monkeypatch.setattr(sleep, "DROP_IN", root / "sleep.conf.d/ours.conf")
+    monkeypatch.setattr(qdevice_client, "LINK", root / "qdevice.service")
     monkeypatch.setattr(systemd, "SYSTEMD", root / "no-systemd")
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS)
 

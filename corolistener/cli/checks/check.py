@@ -417,6 +417,7 @@ CHECKS = (
     Check("key", _check_shared_key),
     Check("drop-in", _check_corosync_drop_in),
     Check("systemd", host.check_units, "systemd"),
+    Check("sleep", host.check_sleep, "systemd"),
     Check("machine", host.check_virtual_machine),
     Check("clock", _check_file_times),
 )

@@ -1,4 +1,4 @@
-"""Checks of the local machine: free disk space, write access, systemd units, and virtualization."""
+"""Checks of the local machine: free disk space, write access, systemd units, sleep, and virtualization."""
 
 import array
 import contextlib
@@ -16,6 +16,7 @@ import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.core.model import findings as codes
+from corolistener.host import sleep
 from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
 from corolistener.settings.schema import shipped_file_path
@@ -125,6 +126,24 @@ def check_virtual_machine(found: Found) -> Iterator[Finding]:
     if found.settings.vms.uri is None and virtual():
         text = "this node is a virtual machine: never suspend or live-migrate it, because that pauses its clock"
         yield Finding(NOTE, "machine", text)
+
+
+def check_sleep(found: Found) -> Iterator[Finding]:
+    """Check that systemd refuses every kind of sleep."""
+    if SYSTEMD.is_dir() and (configuration := sleep.read_configuration(local_timeout_s())) is not None:
+        yield sleep_finding(configuration)
+
+
+def sleep_finding(configuration: str) -> Finding:
+    """Judge the text of sleep.conf and its drop-ins."""
+    allowing = sleep.permissive_settings(configuration)
+    if not allowing:
+        return Finding(OK, "sleep", "systemd refuses to suspend or hibernate this host")
+    harm = "this host can sleep, and a VM or the service would then run twice"
+    key, path = next(iter(allowing.items()))
+    if not os.path.lexists(sleep.DROP_IN):
+        return Finding(ERROR, "sleep", f"{harm}: `systemctl restart corolistener` writes this file", str(sleep.DROP_IN))
+    return Finding(ERROR, "sleep", f"{harm}: set {key}=no in the section [Sleep]", path or str(sleep.DROP_IN))
 
 
 def check_units(found: Found) -> Iterator[Finding]:

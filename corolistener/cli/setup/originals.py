@@ -13,7 +13,7 @@ from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import parse
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, EffectError
-from corolistener.host import files, lvm_filter, systemd
+from corolistener.host import files, lvm_filter, sleep, systemd
 from corolistener.host.hypervisor import migration_host
 from corolistener.settings.schema import Settings
 
@@ -63,6 +63,7 @@ def restore(found: Settings, last: bool) -> None:
     except OSError as error:
         raise EffectError("restore", files.describe_error(error, conf)) from None
     qdevice_client.remove_autostart()
+    sleep.allow()
     if lvm_filter.remove():
         print(f"removed the global_filter from {lvm_filter.CONF}")
     if migration_host.remove():

@@ -34,7 +34,7 @@ from corolistener.effects.keys import certificates, keys
 from corolistener.effects.peer import settings_files
 from corolistener.effects.vm.settings import QEMU, XEN, hypervisor_kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
-from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
+from corolistener.host import files, lvm_filter, sleep, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.hypervisor import migration_host
 from corolistener.host.threads import start_thread
@@ -236,6 +236,7 @@ def start_plan_lines(vms: str | None, corosync: bool = True) -> list[str]:
         lines.append(f"write {', '.join(missing)}")
     return [
         *lines,
+        f"keep this machine from sleeping, with {sleep.DROP_IN}",
         "enable and restart corosync and corolistener" if corosync else f"enable and start corolistener; {UNTOUCHED}",
     ]
 
@@ -360,6 +361,7 @@ def _roll_back(
     """
     if before is not None:
         systemd.stop_and_undo_enable(before, which)
+        sleep.allow()  # a daemon that ran before is started below, and forbids it again
     if opened:
         certificates.disable_libvirt_tls_port()
     for restore in restorers:
@@ -418,12 +420,13 @@ def _await_settled_status(args: argparse.Namespace) -> Diagnosed:
 
 
 def print_failover_verdict(args: argparse.Namespace) -> None:
-    """Print whether the VMs of a dead node would fail over. Raises ClientError."""
+    """Print whether the VMs of a dead node would fail over, and how to prove that. Raises ClientError."""
     found = load_settings(args)
     device = watchdog_device.preferred_device_path(found.fencing.watchdog_device, found.fencing.watchdog_module)
     weak = weak_watchdog.describe_watchdog_weakness(weak_watchdog.read_driver_identity(device))
     status = _await_settled_status(args)
-    for line in verdict.failover_lines(found, status, weak, read_facts(read_corosync_conf(args)).qdevice):
+    lines = list(verdict.failover_lines(found, status, weak, read_facts(read_corosync_conf(args)).qdevice))
+    for line in verdict.with_drill_advice(lines):
         print(line, flush=True)
 
 

@@ -19,6 +19,7 @@ YES, NO = "Failover: yes", "Failover: no"
 PASSING = ("not-in-sync", "no-arbiter", "no-device", "not-known-yet")
 UNREADY = ("settings", "unreported", "hypervisor-silent", "disallowed", "disk-lost")
 """Why a new member may take no VMs, until its libvirt and its heartbeat disk have answered (`text.render.CLOSED`)."""
+DRILL = "Some watchdogs never reset their host. When all hosts have joined, test each from another: `corolistener drill NODE`"
 AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 
@@ -36,6 +37,13 @@ def failover_lines(found: Settings, status: Diagnosed, weak: str, device: bool =
         yield f"Not covered: {describe_problem(unmanaged)}."
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."
+
+
+def with_drill_advice(lines: list[str]) -> list[str]:
+    """Return the verdict. A yes ends with the drill, because nothing else shows that a host is really reset."""
+    if any(line.startswith(YES) for line in lines):
+        return [*lines, DRILL]
+    return lines
 
 
 def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:

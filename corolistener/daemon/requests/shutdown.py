@@ -31,7 +31,7 @@ from corolistener.daemon.requests.shutdown_vote import Ballot
 from corolistener.daemon.requests.votes import VoteRequests
 from corolistener.daemon.ring import shutdown_tracker
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
-from corolistener.host import systemd
+from corolistener.host import sleep, systemd
 from corolistener.host.threads import run_in_thread
 from corolistener.wire.control.cman import parse_leave_options
 
@@ -111,6 +111,7 @@ class Shutdown:
         """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
         if not await self._wait_until_left():
             return self._announce_cancellation(f"the daemon was restarted: {STAYS}")
+        await run_in_thread(sleep.allow)  # if corosync refuses to stop, the next daemon forbids it again
         self._node.membership.end_expected = True
         try:
             await self.tracker.stop_corosync(forced)

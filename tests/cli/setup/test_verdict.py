@@ -137,3 +137,9 @@ def test_vms_that_no_other_node_can_run_are_named(root):
     first, second = verdict.failover_lines(READY, status_after(root, pinned, "vm create db on n1"), "")
     assert first.startswith("Failover: yes")
     assert second.startswith("But web cannot fail over")
+
+
+@pytest.mark.parametrize(("watchdog_ms", "is_named"), [(10_000, True), (0, False)])
+def test_a_yes_ends_by_naming_the_drill(watchdog_ms, is_named):
+    lines = list(verdict.failover_lines(READY, {"nodes": [{"watchdog_ms": watchdog_ms}]}, ""))
+    assert ("`corolistener drill NODE`" in verdict.with_drill_advice(lines)[-1]) == is_named
