@@ -311,8 +311,9 @@ async def changed_bmc() -> None:
 
 def provide_modprobe() -> None:
     """Only the initramfs has modules and modprobe."""
-    write(modprobe := Path("/run/modprobe"), '#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox modprobe "$@"\n')
-    os.chmod(modprobe, 0o755)
+    for name in ("modprobe", "rmmod"):
+        write(program := Path("/run", name), f'#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox {name} "$@"\n')
+        os.chmod(program, 0o755)
     os.environ["PATH"] += ":/run"
 
 
@@ -330,6 +331,31 @@ async def intel() -> None:
     await asyncio.sleep(announced_ms / 1000)
 
 
+def load_ipmi_last() -> None:
+    """Give /dev/watchdog to i6300esb, as if the kernel had loaded it by itself."""
+    provide_modprobe()
+    subprocess.run(["rmmod", "ipmi_watchdog"], check=True)
+    subprocess.run(["modprobe", "i6300esb"], check=True)
+    subprocess.run(["modprobe", "ipmi_watchdog"], check=False)
+
+
+async def named() -> None:
+    """A named module wins. But after an upgrade, the device that an earlier release has armed stays in use."""
+    load_ipmi_last()
+    earlier = DeviceFile().arm_or_adopt(None, 60_000)
+    upgraded = DeviceFile(module="softdog")
+    tell(adopted=upgraded.arm_or_adopt(earlier.descriptor, 60_000).identity)
+    upgraded.stop()
+    upgraded.release()
+    tell(rearmed=upgraded.arm_or_adopt(None, 60_000).identity)
+    upgraded.stop()
+    upgraded.release()
+    for module in (None, "absent_wdt", "softdog", "ipmi_watchdog", "softdog", "i6300esb"):
+        dog = Watchdog(Mode.REQUIRED, DeviceFile(module=module), 60_000)
+        tell(module=module, opened=await dog.open(), **dict(dog.found))
+        await disarm(dog)
+
+
 async def softdog() -> None:
     """The guest's own watchdog is the first, so softdog becomes the second."""
     provide_modprobe()
@@ -342,7 +368,8 @@ async def softdog() -> None:
 
 
 STORIES = {
-    each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, changed_bmc, intel)
+    each.__name__: each
+    for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, changed_bmc, intel, named)
 }
 
 if __name__ == "__main__":

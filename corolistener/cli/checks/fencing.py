@@ -11,9 +11,14 @@ from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands
-from corolistener.effects.fencing import agent_facts, holder_program, trial
+from corolistener.effects.fencing import agent_facts, holder_program, trial, watchdog_sysfs
 from corolistener.effects.fencing import agents as fence
-from corolistener.effects.fencing.watchdog_device import preferred_device_path, why_device_is_unusable
+from corolistener.effects.fencing.watchdog_device import (
+    USUAL,
+    find_device_of_module,
+    preferred_device_path,
+    why_device_is_unusable,
+)
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.weak_watchdog import describe_watchdog_weakness, read_driver_identity
 from corolistener.settings.schema import Settings
@@ -178,12 +183,27 @@ def check_watchdog(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR if required else WARNING, "vms", text, device)
     else:
         yield Finding(OK, "vms", "the watchdog device exists", device)
+        yield from _check_named_module(found)
         yield from _check_watchdog_holder(found)
         if weak := describe_watchdog_weakness(read_driver_identity(device)):
             level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
                 level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
             yield Finding(level, "vms", f"{weak}, {so}", device)
+
+
+def _check_named_module(found: Found) -> Iterator[Finding]:
+    """Warn if another watchdog stands in for the named module's. A restart of the daemon keeps the armed device."""
+    module = found.settings.fencing.watchdog_module
+    if module is None or found.settings.fencing.watchdog_device != USUAL:
+        return
+    device = find_device_of_module(module)
+    is_idle = device is not None and watchdog_sysfs.read_attribute(os.stat(device).st_rdev, "state") == "inactive"
+    is_other_armed = watchdog_sysfs.read_attribute(watchdog_sysfs.FIRST, "state") == "active"
+    if is_other_armed and (device is None or is_idle):
+        text = f"fencing.watchdog_module names {module}, but {read_driver_identity(USUAL)} is armed"
+        mend = "stop and start corolistener, which moves the VMs; if that does not help, name this host's driver"
+        yield Finding(WARNING, "vms", f"{text}: {mend}", USUAL)
 
 
 def _check_watchdog_holder(found: Found) -> Iterator[Finding]:

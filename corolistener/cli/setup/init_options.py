@@ -58,7 +58,9 @@ def add_arguments(parser: Parser) -> None:
     parser.add_argument("--mirror-network", metavar="NETWORK", type=mirroring.parse_network, help=network)
     qdevice = "a third machine with corosync-qnetd, which breaks the ties of two nodes"
     parser.add_argument("--qdevice", metavar="HOST", type=qdevice_client.parse_host_or_none, help=qdevice)
-    parser.add_argument("--softdog", action="store_true", help=f"with --vms, on nodes without a watchdog; {CAVEAT}")
+    parser.add_argument(
+        "--softdog", action="store_true", help=f"with --vms, use softdog in place of any hardware watchdog; {CAVEAT}"
+    )
     heartbeat = "format this device or file as the heartbeat disk, or 'none' (default: a file on the shared storage)"
     parser.add_argument("--disk", metavar="DEVICE", type=disk.parse_device_or_none, help=heartbeat)
     parser.add_argument("--force", action="store_true", help="with --disk: also overwrite a file system or another signature")

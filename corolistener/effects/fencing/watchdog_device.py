@@ -34,6 +34,7 @@ import os
 import stat
 import subprocess
 from functools import partial
+from pathlib import Path
 
 from corolistener.effects.fencing import watchdog_bmc as bmc
 from corolistener.effects.fencing import watchdog_sysfs as sysfs
@@ -62,8 +63,9 @@ TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 """The identities of the watchdogs that may reset the machine only when their timer has run out twice (fencing.md)."""
 AMT = "iamt_wdt"
 """The identity of mei_wdt, which only raises an alarm. Older kernels do not show that option in sysfs."""
-IDENTITIES = {"softdog": "Software Watchdog"}
-"""The identities of the watchdogs for which sysfs names neither their module, nor an identity that begins like it."""
+MODULES = {"Software Watchdog": "softdog"}
+"""The modules, by identity, for which sysfs has neither a link, nor an identity that begins like their name."""
+IPMI_MODULE = "ipmi_watchdog"
 USUAL = "/dev/watchdog"
 LOAD_S = 3.0
 """The timeout of modprobe. The other nodes wait only restart_ms for a daemon that starts."""
@@ -83,13 +85,17 @@ REMEDIES = {
 
 
 class DeviceFile:
-    """The watchdog device at `path`. Implements effects.watchdog.Device. `module` is loaded if the device is missing.
+    """The watchdog device at `path`. Implements effects.watchdog.Device.
 
+    With `module`, the usual path means that module's device. A process keeps the device that it has armed or adopted, also
+    after `disarm`, because the core has been told whether that device is weak or slow.
     Every timeout that it returns is the time after which the machine is certainly reset.
     """
 
     def __init__(self, path: str = USUAL, module: str | None = None) -> None:
-        self._path, self._module = path, module
+        self._path = path
+        self._module = module
+        """None once the device is chosen."""
         self._descriptor: int | None = None
         self._adopted = False
         self._rounds = 1
@@ -108,12 +114,10 @@ class DeviceFile:
         try:
             if kept is not None:
                 return self._adopt_descriptor(kept, timeout_ms)
-            if self._module is not None and not os.path.exists(self._path):
-                _load_kernel_module(self._module)
-            elif self._module is not None and _is_taken_by_unwanted_driver(self._path):
-                with contextlib.suppress(EffectError):
-                    _load_kernel_module(self._module)
+            if self._module is not None:
+                _load_named_driver(self._path, self._module)
                 self._path = preferred_device_path(self._path, self._module)
+                self._module = None
             self._require_unarmed_device()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
@@ -205,6 +209,9 @@ class DeviceFile:
     def _adopt_descriptor(self, kept: int, usual_ms: int) -> Taken:
         self._descriptor, self._adopted = kept, True
         os.set_inheritable(kept, False)
+        if self._module is not None and self._path == USUAL:
+            self._path = os.readlink(f"/proc/self/fd/{kept}")
+            self._module = None
         _, identity = self._detect_driver()
         if identity != IPMI:
             with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
@@ -372,31 +379,78 @@ class DeviceFile:
         return EffectError(action, f"{words}: {remedy}" if remedy else words)
 
 
-def _load_kernel_module(module: str) -> None:
-    """Load a kernel module. Its device exists when modprobe returns, because the kernel creates it. Raises EffectError."""
+def _load_named_driver(path: str, module: str) -> None:
+    """Load the module if its device is needed. Raises EffectError if that fails, and the host has no other watchdog.
+
+    The hosts of a cluster share the setting, but perhaps not the hardware. `check` warns if another watchdog stands in.
+    """
+    if not os.path.exists(path):
+        _run_on_module("modprobe", module)
+    elif path == USUAL and find_device_of_module(module) is None:
+        with contextlib.suppress(EffectError):
+            if _is_ipmi_module(module):
+                _replace_first_driver_by_ipmi()
+            else:
+                _run_on_module("modprobe", module)
+
+
+def _replace_first_driver_by_ipmi() -> None:
+    """ipmi_watchdog can have only /dev/watchdog, and only if that is free when it loads. Raises EffectError.
+
+    The kernel refuses to unload a driver whose watchdog is open or running.
+    """
+    if not bmc.can_be_asked():
+        return
+    other = _module_of(sysfs.device_directory(sysfs.FIRST))
+    _run_on_module("rmmod", other)
+    with contextlib.suppress(EffectError):  # it may not be loaded
+        _run_on_module("rmmod", IPMI_MODULE)
     try:
-        done = subprocess.run(["modprobe", "--", module], capture_output=True, text=True, timeout=LOAD_S, check=False)
+        _run_on_module("modprobe", IPMI_MODULE)
+    finally:
+        _run_on_module("modprobe", other)  # it gets /dev/watchdog back if the BMC has no watchdog
+
+
+def _run_on_module(program: str, module: str) -> None:
+    """Load or unload a module. Its device exists when modprobe returns, because the kernel creates it. Raises EffectError."""
+    try:
+        done = subprocess.run([program, "--", module], capture_output=True, text=True, timeout=LOAD_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise EffectError("take", f"modprobe {module}: {error}") from None
+        raise EffectError("take", f"{program} {module}: {error}") from None
     if done.returncode:
-        raise EffectError("take", " ".join(done.stderr.split()) or f"modprobe {module} has failed")
+        raise EffectError("take", " ".join(done.stderr.split()) or f"{program} {module} has failed")
 
 
-def _is_taken_by_unwanted_driver(path: str) -> bool:
-    """Return whether a slow or useless driver that the kernel loads by itself has taken the usual device."""
-    return path == USUAL and sysfs.read_attribute(sysfs.FIRST, "identity") in (*TWO_ROUNDS, AMT)
+def _is_ipmi_module(module: str) -> bool:
+    return module.replace("-", "_") == IPMI_MODULE
+
+
+def _module_of(directory: Path) -> str:
+    """Return the module that drives the watchdog with this directory in sysfs."""
+    identity = sysfs.read_stripped_text(directory / "identity") or ""
+    link = directory / "device/driver/module"
+    if link.exists():
+        return link.resolve().name
+    return MODULES.get(identity, identity.partition(" ")[0].lower())
+
+
+def find_device_of_module(module: str) -> str | None:
+    """Return the device of a loaded module, or None. Opens and loads nothing."""
+    if _is_ipmi_module(module):
+        return USUAL if os.path.exists(USUAL) and _identity_by_sysfs(sysfs.FIRST) == IPMI else None
+    name = module.replace("-", "_").lower()
+    for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
+        identity = sysfs.read_stripped_text(each / "identity") or ""
+        if _module_of(each).lower() == name or identity.lower().startswith(name):
+            return USUAL if each == sysfs.device_directory(sysfs.FIRST) else f"/dev/{each.name}"
+    return None
 
 
 def preferred_device_path(path: str, module: str | None) -> str:
     """Return the device that the daemon uses with these settings, once the module is loaded. Opens and loads nothing."""
-    if module is None or not _is_taken_by_unwanted_driver(path):
+    if module is None or path != USUAL:
         return path
-    for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
-        driven_by = (each / "device/driver/module").resolve().name
-        named = (sysfs.read_stripped_text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
-        if named or driven_by == module.replace("-", "_"):
-            return f"/dev/{each.name}"
-    return path
+    return find_device_of_module(module) or path
 
 
 def why_device_is_unusable(path: str) -> str:
@@ -411,9 +465,9 @@ def why_device_is_unusable(path: str) -> str:
 def would_use_ipmi(path: str, module: str | None) -> bool:
     """Return whether the daemon would use ipmi_watchdog with these settings. Opens and loads nothing."""
     try:
-        return _identity_by_sysfs(os.stat(path).st_rdev) == IPMI
+        return _identity_by_sysfs(os.stat(preferred_device_path(path, module)).st_rdev) == IPMI
     except OSError:
-        return module is not None and module.replace("-", "_") == "ipmi_watchdog"
+        return module is not None and _is_ipmi_module(module)
 
 
 def _identity_by_sysfs(device: int) -> str:

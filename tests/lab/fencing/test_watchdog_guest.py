@@ -140,6 +140,22 @@ def test_the_watchdog_of_intels_chipset() -> None:
     assert told.bitten, told
 
 
+def test_the_named_module_wins_over_a_driver_that_was_loaded_first() -> None:
+    told = guest.play("named", bmc="action=reset", drivers="ipmi_devintf")
+    in_order(
+        told,
+        r"adopted=i6300ESB",
+        r"rearmed=i6300ESB",
+        r"module=None .*identity=i6300ESB",
+        r"module=absent_wdt .*identity=i6300ESB",
+        r"module=softdog .*identity=Software Watchdog",
+        r"module=ipmi_watchdog .*identity=IPMI",
+        r"module=softdog .*identity=Software Watchdog",
+        r"module=i6300esb .*identity=i6300ESB",
+    )
+    assert told.ended, told
+
+
 def test_adoption_feeds_nothing() -> None:
     """The machine is reset, however often the device is adopted. Adoption also arms a stopped but unreleased device."""
     told = guest.play("adopted")
