@@ -4,7 +4,9 @@ import contextlib
 import os
 import pwd
 import subprocess
+import tempfile
 from collections.abc import Iterator, Sequence
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,6 +15,7 @@ from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, hypervisor_kind_of
+from corolistener.host import storage_probe
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import parse_uid_and_gid
 from corolistener.settings.schema import Settings
@@ -71,11 +74,28 @@ def _is_given_block_device(use: "Use") -> bool:
     return use.given and Path(use.path).is_block_device()
 
 
-def _access_test_option(use: "Use", chowns: bool) -> str:
-    """Return the option of `test`. QEMU's user must only reach a disk that libvirt can give to it."""
-    if chowns and os.access(use.path, os.W_OK):
-        return "-e"
-    return "-w" if use.writes else "-r"
+def _try_as_user(user: str, uid: int, gid: int, tests: Sequence[tuple[str, str]]) -> list[bool]:
+    """Return the results of `test` for these options and paths."""
+    words = ["/bin/sh", "-c", OPENS, "sh", *(word for test in tests for word in test)]
+    groups = os.getgrouplist(user, gid)
+    said = subprocess.check_output(
+        words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_timeout_s()
+    )
+    return [status == "0" for status in said.split()]
+
+
+def _does_chown_give_access(user: str, uid: int, gid: int, directory: str) -> bool:
+    """Try libvirt's step on a file of our own. An NFS server that maps owners by name may refuse it, or choose `nobody`."""
+    if not storage_probe.mount_of(directory).remote:
+        return True
+    try:
+        file = tempfile.NamedTemporaryFile(dir=directory, prefix=".corolistener-check-")  # noqa: SIM115
+    except OSError:  # a full share says nothing about owners
+        return True
+    with file:
+        with contextlib.suppress(OSError):  # libvirt goes on too
+            os.chown(file.name, uid, gid)
+        return _try_as_user(user, uid, gid, [("-w", file.name)])[0]
 
 
 def _check_access_as_user(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
@@ -90,19 +110,20 @@ def _check_access_as_user(label: str, uses: Sequence["Use"]) -> Iterator[Finding
     user = str(uid)
     with contextlib.suppress(KeyError):
         user = pwd.getpwuid(uid).pw_name
-    chowns = not is_dynamic_ownership_off()
     own = [use for use in uses if use.user == label]
-    words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in (_access_test_option(use, chowns), use.path))]
-    groups = os.getgrouplist(user, gid)
-    said = subprocess.check_output(
-        words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_timeout_s()
-    )
-    for use, status in zip(own, said.split(), strict=True):
-        if status != "0":
-            mend = (
-                "`corolistener hooks install`"
-                if _is_given_block_device(use)
-                else f"chown {user} it, and let that user enter its directory"
-            )
-            text = f"{use.vm} does not start here, because QEMU's user {user} cannot open this disk: {mend}"
-            yield Finding(ERROR, "vms", text, use.path, code=codes.DISK_UNUSABLE, vm=use.vm)
+    opens = _try_as_user(user, uid, gid, [("-w" if use.writes else "-r", use.path) for use in own])
+    closed = [use for use, can in zip(own, opens, strict=True) if not can]
+    reaches = _try_as_user(user, uid, gid, [("-e", use.path) for use in closed]) if closed else []
+    chowns = not is_dynamic_ownership_off()
+    does_chown_work = cache(partial(_does_chown_give_access, user, uid, gid))
+    for use, is_reached in zip(closed, reaches, strict=True):
+        if chowns and is_reached and os.access(use.path, os.W_OK):
+            if does_chown_work(os.path.dirname(os.path.realpath(use.path))):
+                continue
+            mend = "the NFS server does not keep the owner that libvirt sets; see docs/guide/storage.md#owners-of-disks"
+        elif _is_given_block_device(use):
+            mend = "`corolistener hooks install`"
+        else:
+            mend = f"chown {user} it, and let that user enter its directory"
+        text = f"{use.vm} does not start here, because QEMU's user {user} cannot open this disk: {mend}"
+        yield Finding(ERROR, "vms", text, use.path, code=codes.DISK_UNUSABLE, vm=use.vm)

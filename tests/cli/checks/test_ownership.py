@@ -1,6 +1,10 @@
 """`check` accepts libvirt's default `dynamic_ownership`, and names the way back to it."""
 
+import errno
+import os
+import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -53,3 +57,24 @@ def test_the_default_is_an_error_with_the_hook_of_an_earlier_release(conf):
 def test_without_shared_files_of_qemu_nothing_is_needed(conf: Path, vms: Vms) -> None:
     conf.write_bytes(libvirt_defaults.LINES)
     assert levels(Settings(vms=vms)) == []
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as QEMU's user")
+@pytest.mark.parametrize(("server", "level"), [("keeps", "ok"), ("refuses", "error"), ("gives nobody", "error")])
+def test_a_server_that_maps_owners_by_name_is_found(conf, monkeypatch, server, level):
+    chown = os.chown
+
+    def chown_on_server(path, uid, gid):
+        if server == "refuses":
+            raise OSError(errno.EINVAL, "no such name")
+        chown(path, uid if server == "keeps" else 65534, gid)
+
+    monkeypatch.setattr(os, "chown", chown_on_server)
+    monkeypatch.setattr(ownership.storage_probe, "mount_of", lambda _: SimpleNamespace(remote=True))
+    with tempfile.TemporaryDirectory(dir="/tmp") as share:
+        os.chmod(share, 0o755)
+        image = Path(share, "web.qcow2")
+        image.touch(0o600)
+        use = SimpleNamespace(vm="web", path=str(image), user="+64055:+64055", writes=True, given=False)
+        assert [each.level for each in ownership.check_disk_access([use])] == [level]
+        assert (os.listdir(share), image.stat().st_uid) == ([image.name], 0)
