@@ -5,6 +5,8 @@ network:
   version: 2
   ethernets:
     eno1: {}
+    # Only for mirrors: their direct cable. Its address must stay while the other host is off.
+    # eno2: {addresses: [10.0.0.1/24], ignore-carrier: true, optional: true}
   bridges:
     vmbr0:
       interfaces: [eno1]

@@ -28,7 +28,7 @@ def unmet_requirements(uri: str | None, group: str, network: str | None) -> Iter
     if hypervisor_kind_of(uri) is XEN:
         yield "mirrors work only with QEMU: give Xen a shared storage"
     if network and not any(each in ipaddress.ip_network(network) for each in own_addresses()):
-        yield f"this machine has no address in {network}, the network for mirrors: give it one"
+        yield f"this machine has no address in {network}, the network for mirrors: give it one that stays without a carrier"
     if missing := [package for program, package in PACKAGES.items() if not is_installed(program)]:
         yield f"mirrors need {' and '.join(missing)}: `{modules.install_command(' '.join(missing))}`"
     if not _has_drbd_module():

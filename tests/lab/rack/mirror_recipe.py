@@ -11,7 +11,7 @@ from pathlib import Path
 
 from lab import guest, manual, qdevice
 from lab.rack import scribe
-from lab.rack.computer import LIMIT_S, RING, STORAGE, Computer
+from lab.rack.computer import LIMIT_S, STORAGE, Computer
 from lab.rack.rack import INSTALL, on_all
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.scribe import WROTE, Scribe
@@ -90,8 +90,7 @@ class MirrorRecipe(Recipe):
 
     def adapted(self, command: str) -> str:
         """Return a command of the page as the rack types it."""
-        if command.startswith("corolistener init --yes"):
-            command += f" --mirror-network {STORAGE.prefix}.0/24"
+        command = command.replace("10.0.0.0/24", f"{STORAGE.prefix}.0/24")
         for shown, used in (("192.0.2.9", qdevice.ADDRESS), (" 20G", " 16M"), ("--memory 1024", "--memory 8")):
             command = command.replace(shown, used)
         return re.sub(r"192\.0\.2\.1\b", self.nodes[0].address(), command)
@@ -184,7 +183,7 @@ class MirrorRecipe(Recipe):
         """Give the cluster a NAS beside its mirrors. `options` are those of the mount."""
         self.storage = Nfs(self.lab, "")
         self.storage.start()
-        self.storage.export(f"{RING.prefix}.0/24", self._export)
+        self.storage.export([node.address() for node in self.pair], self._export)
         entry = f"{self.storage.server.address()}:{SHARE} {SHARE} nfs {options}"
         on_all(self.pair, lambda node: node.sh(f"echo '{entry}' >>/etc/fstab; mkdir -p {SHARE}; mount {SHARE}"))
         self.run(self.nodes[0], f"""corolistener settings set 'vms.shared_storage=["/dev/mirror", "{SHARE}"]'""")

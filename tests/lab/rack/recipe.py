@@ -10,7 +10,7 @@ from released import trees
 
 from lab import manual
 from lab.install.test_install import invitation
-from lab.rack.computer import RING, Computer
+from lab.rack.computer import Computer
 from lab.rack.rack import INSTALL, Rack, copy_product, on_all
 from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
@@ -58,7 +58,7 @@ class Recipe(Rack):
             node.options += ["mem=3G", "lsm=apparmor"]
             node.power_up()
         self.storage.start()
-        self.storage.export(f"{RING.prefix}.0/24", self._export)
+        self.storage.export([node.address() for node in self.nodes], self._export)
         on_all(self.nodes, self._install)
 
     def _install(self, node: Computer) -> None:

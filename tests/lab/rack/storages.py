@@ -92,9 +92,10 @@ class Nfs(Served):
             mount {SHARED}
         """
 
-    def export(self, network: str, options: str) -> None:
-        """Serve this network instead."""
-        self.server.sh(f"echo '/srv/vms {network}({options})' >/etc/exports; exportfs -ra; sync")
+    def export(self, hosts: list[str], options: str) -> None:
+        """Serve only these addresses."""
+        clients = " ".join(f"{each}({options})" for each in hosts)
+        self.server.sh(f"echo '/srv/vms {clients}' >/etc/exports; exportfs -ra; sync")
 
 
 class SecondNas(Served):
@@ -113,9 +114,9 @@ class Ganesha(Nfs):
     tuning = "echo 'options nfsv4 directory_delegations=N' >/etc/modprobe.d/ganesha.conf"
     """With Debian 12's ganesha, the newest kernels get "Remote I/O error" when they open a directory."""
 
-    def export(self, network: str, options: str) -> None:
+    def export(self, hosts: list[str], options: str) -> None:
         """Begin to serve, and wait for the end of the grace period."""
-        clients = f"CLIENT {{ Clients = {network}; Access_Type = RW; Squash = {options.rpartition(',')[2]}; }}"
+        clients = f"CLIENT {{ Clients = {', '.join(hosts)}; Access_Type = RW; Squash = {options.rpartition(',')[2]}; }}"
         export = f"EXPORT {{ Export_Id = 1; Path = /srv/vms; Pseudo = /srv/vms; {clients} FSAL {{ Name = VFS; }} }}"
         self.server.write("/etc/ganesha/ganesha.conf", f"NFS_CORE_PARAM {{ Protocols = 4; Enable_NLM = false; }}\n{export}\n")
         self.server.sh("""

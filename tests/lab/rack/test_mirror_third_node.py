@@ -71,6 +71,17 @@ def test_all_is_well(story):
     story.rack.third.sh("corolistener check; corolistener mirror list; corolistener plan --lose n1")
 
 
+def test_a_host_dies_and_the_cable_loses_its_address(story):
+    """systemd-networkd does that to a direct cable, unless it ignores the carrier."""
+    address = f"{story.peer.address(STORAGE)}/24"
+    story.host.power_off()
+    story.peer.sh(f"ip address del {address} dev vec1")
+    story.await_boot("web")
+    story.await_writes()
+    story.peer.sh(f"ip address add {address} dev vec1")
+    story.end(guests=["web"], hosts=[story.host])
+
+
 def test_the_third_node_is_reinstalled_and_then_a_host_dies(story):
     """While it is dead, the hosts also lose the mirrors' link for a time."""
     rack = story.rack
