@@ -196,6 +196,15 @@ class LostUplink(TypedDict):
     vms: Annotated[list[str], "The first 20 of these VMs."]
 
 
+class BlockedBridge(TypedDict):
+    """A bridge that VMs need, and whose packets its node's firewall drops."""
+
+    node: Annotated[int, "The node that has the bridge."]
+    bridge: Annotated[str, "Name of the bridge."]
+    command: Annotated[str, "A command for that node, which lets the packets pass."]
+    certain: Annotated[bool, "Whether the rules leave no doubt. Only then does the node get no VM on that bridge."]
+
+
 class FailedStorage(TypedDict):
     """A shared storage that hangs, fails or is not mounted on a node."""
 
@@ -254,6 +263,7 @@ class Health(TypedDict):
     duties: Annotated[list[Duty], "The duties of the master. Empty if no master acts, or if it runs an earlier release."]
     paused_by: Annotated[str | None, "Who has paused the repairs of service and database. Null if they are not paused."]
     uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
+    firewalls: Annotated[list[BlockedBridge], "Bridges of VMs whose packets a member's firewall drops."]
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
     storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
     state_disks: Annotated[list[StateDisk], "Members whose state directory is full or read-only."]

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
-from corolistener.answers.status import Duty
+from corolistener.answers.status import BlockedBridge, Duty
 from corolistener.core.model import mirrors
 from corolistener.core.model.health import SLOW_DISK
 from corolistener.core.protocol import commands
@@ -83,6 +83,25 @@ def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
             )
             move = f"`corolistener drain {names.as_argument(each['node'])}` or `corolistener vm migrate NAME` moves them"
             yield Fault(text, f"repair the uplink; if that takes long, {move}", each["node"], each["device"])
+
+
+def _firewall_fault(blocked: BlockedBridge, text: str) -> Fault:
+    return Fault(text, f"run `{blocked['command']}` there, and make that rule permanent", blocked["node"], blocked["bridge"])
+
+
+@rule(
+    "firewall-blocks-bridge",
+    ERROR,
+    meaning="A member's firewall drops the packets of a bridge, so the member gets no VM on that bridge.",
+    remedy="See [firewalls](docs/guide/install.md#firewalls-and-bridges).",
+)
+def _firewall_blocks_bridge(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["firewalls"]:
+        if each["certain"]:
+            text = (
+                f"the firewall of {names(each['node'])} drops the packets of {each['bridge']}: no VM on that bridge goes there"
+            )
+            yield _firewall_fault(each, text)
 
 
 @rule(
@@ -188,6 +207,19 @@ def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
         if not each["count"]:
             text = f"{health_text.describe_lost_uplink(each, names.by_id)}; no VM uses it there"
             yield Fault(text, "repair the uplink", each["node"], each["device"])
+
+
+@rule(
+    "firewall-may-block-bridge",
+    WARNING,
+    meaning="A member's firewall drops at least some packets of a bridge. The member still gets VMs.",
+    remedy="See [firewalls](docs/guide/install.md#firewalls-and-bridges).",
+)
+def _firewall_may_block_bridge(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["firewalls"]:
+        if not each["certain"]:
+            text = f"the firewall of {names(each['node'])} may drop packets of the VMs on {each['bridge']}"
+            yield _firewall_fault(each, text)
 
 
 @rule(

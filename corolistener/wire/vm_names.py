@@ -11,9 +11,10 @@ VM_NAMES: dict[type, str | Shape] = {
     vm_later.VmLater: OF_VM.shape,
     vm_later.Copy: "sha256 node moving",
     vm.Network: "need devices local",
+    vm.BridgeBlock: "bridge command is_certain",
     vm.Processor: "vendor features absent",
     vm.Capacity: (
         "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib "
-        "memory_overcommit_percent? migration_address? networks? refused? processor?"
+        "memory_overcommit_percent? migration_address? networks? refused? processor? firewall?"
     ),
 }

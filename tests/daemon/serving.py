@@ -88,6 +88,7 @@ STATUS: dict[str, Any] = {
         "duties": [],
         "paused_by": None,
         "uplinks": [],
+        "firewalls": [],
         "links": [],
         "storages": [],
         "state_disks": [],

@@ -14,6 +14,7 @@ from corolistener.wire.control.older import fill_missing_keys
 
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
 DUTY = {"duty": "service", "state": "failed", "why": "it has died", "failures": 1}
+BLOCKED = {"node": 2, "bridge": "vmbr1", "command": "iptables -I FORWARD -i vmbr1 -o vmbr1 -j ACCEPT"}
 AFFECTED = {"node": 3, "why": "it is broken", "count": 1, "vms": ["web"]}
 ARBITER = {"why": "the disk hangs", "holders": [], "without": []}
 PANIC = {"reason": "a drill", "evidence": "", "at": "2026-01-01T00:00:00Z"}
@@ -114,6 +115,8 @@ EXAMPLES = {
     "storage-full": {"health.full": ["/srv/vms"]},
     "storage-slow": {"health.slow": [{"node": 3, "storage": "/srv/vms"}]},
     "uplink-down": {"health.uplinks": [AFFECTED | {"device": "vmbr1", "count": 0, "vms": []}]},
+    "firewall-blocks-bridge": {"health.firewalls": [BLOCKED | {"certain": True}]},
+    "firewall-may-block-bridge": {"health.firewalls": [BLOCKED | {"certain": False}]},
     "ring-link-down": {"health.links": [{"node": 1, "other": 3, "link": 1}]},
     "heartbeat-missing": {"nodes.2.disk": "still"},
     "proof-missing": AWAY | {"owed": [DEBT | {"witness": "web answers", "witness_ms": 3000}]},

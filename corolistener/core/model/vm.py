@@ -68,6 +68,19 @@ class Processor:
 
 
 @dataclass(frozen=True, slots=True)
+class BridgeBlock:
+    """A node's firewall drops the packets that a bridge forwards.
+
+    - `command`: lets the packets pass.
+    - `is_certain`: False if they may pass all the same. Only a certain block keeps VMs off the node.
+    """
+
+    bridge: str
+    command: str
+    is_certain: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Capacity:
     """The capacity that a member offers to VMs.
 
@@ -78,6 +91,7 @@ class Capacity:
     - `memory_overcommit_percent`: how much memory the node promises to VMs, as a share of the memory that is not reserved.
     - `migration_address`: the node's address in `[vms] migrate_network`, or ''.
     - `networks`: the networks of libvirt that managed VMs use.
+    - `firewall`: the blocked bridges that managed VMs use.
     - `refused`: the failed trial starts. Unlike `lacks`, they do not forbid a last attempt (core/placement/inputs).
     - `processor`: None if it is unknown (core/placement/processors).
     """
@@ -96,6 +110,7 @@ class Capacity:
     networks: tuple[Network, ...] = ()
     refused: Refused = ()
     processor: Processor | None = None
+    firewall: tuple[BridgeBlock, ...] = ()
 
     @property
     def usable_kib(self) -> int:

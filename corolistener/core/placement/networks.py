@@ -4,6 +4,8 @@ A bridge can boot without its card, for example when an upgrade renames the card
 that is down starts there if it fits nowhere else, but `plan` does not count on that. The comparison needs a member whose bridge
 has its card, and which runs a release after 0.7.0. It omits Open vSwitch, and does not affect the choice of the master.
 
+A host whose firewall certainly drops a bridge's packets gets no VM on that bridge. Its own VMs stay, and can start there.
+
 A network that ends at the host is only pointed out. Its VMs still fail over, so no exit status changes, and nobody is notified.
 """
 
@@ -15,7 +17,7 @@ from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model.health import needs_behind_devices
 from corolistener.core.model.needs import resources_of
-from corolistener.core.model.vm import Network, Vm
+from corolistener.core.model.vm import BridgeBlock, Capacity, Network, Vm
 from corolistener.core.placement import planner
 from corolistener.ids import NodeId
 
@@ -59,6 +61,12 @@ def why_device_is_cut_off(s: LedgerScope, node: NodeId, device: str) -> str:
         return why
     wired = [other for other in s.group.present if device in s.group.peers[other].health.wired]
     return f"it has no network card, but the bridge of that name on {presence.node_name(s, wired[0])} has one"
+
+
+def firewalled_needs(capacity: Capacity) -> dict[str, BridgeBlock]:
+    """Return the needs of VMs whose packets the node's firewall certainly drops, each with its block."""
+    blocks = {each.bridge: each for each in capacity.firewall if each.is_certain}
+    return {need: blocks[bridge] for need, bridge in needs_behind_devices(blocks, capacity.networks).items()}
 
 
 def networks_by_need(s: LedgerScope) -> Meanings:

@@ -1,6 +1,6 @@
 """What works in the cluster and what does not, as the members report it. Every member gives the same answer."""
 
-from corolistener.answers.status import Health, LostUplink
+from corolistener.answers.status import BlockedBridge, Health, LostUplink
 from corolistener.core.ledger import state_disk
 from corolistener.core.mastership import health
 from corolistener.core.model import needs
@@ -33,6 +33,7 @@ def cluster_health(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
         ],
         "paused_by": health.paused_by(s) or None,
         "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, cut_off[node], most)],
+        "firewalls": [blocked for node in members for blocked in _blocked_bridges(s, node)],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in _failed_links(s)],
         "storages": failed_storages(s, most),
         "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable_members(s).items()],
@@ -52,6 +53,15 @@ def _failed_links(s: StatusScope) -> list[tuple[NodeId, NodeId, int]]:
             if other in s.group.present:
                 links.add((min(node, other), max(node, other), link))
     return sorted(links)
+
+
+def _blocked_bridges(s: StatusScope, node: NodeId) -> list[BlockedBridge]:
+    capacity = s.group.peers[node].capacity
+    if capacity is None:
+        return []
+    return [
+        {"node": node, "bridge": each.bridge, "command": each.command, "certain": each.is_certain} for each in capacity.firewall
+    ]
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId, cut_off: dict[str, str], most: int | None) -> list[LostUplink]:

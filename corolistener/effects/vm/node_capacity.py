@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from corolistener.core.model.needs import limit_lacks
-from corolistener.core.model.vm import Capacity, Processor
+from corolistener.core.model.vm import BridgeBlock, Capacity, Processor
 from corolistener.effects.vm.connections import Lines, call_libvirt_with_timeout
-from corolistener.effects.vm.devices.networks import Networks, needs_with_missing_device
+from corolistener.effects.vm.devices.networks import Networks, find_blocked_bridges, needs_with_missing_device
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, exists_on_this_node
 from corolistener.effects.vm.needs_of_libvirt import needs_missing_in_libvirt
@@ -35,6 +35,7 @@ class Room:
         self.examined: frozenset[str] = frozenset()
         """The `needs` of the last measurement."""
         self.lacks: frozenset[str] = frozenset()
+        self.firewall: tuple[BridgeBlock, ...] = ()
         self.measured_at = 0.0
 
     def forget_reported_capacity(self) -> None:
@@ -62,6 +63,7 @@ class Room:
         local = [each for each in needs if each.startswith(ON_DISK)]
         there = await self._filter_in_threads(local, _disk_group_key, exists_on_this_node)
         self.lacks = limit_lacks([*missing, *(each for each in local if each not in there)])
+        self.firewall = await run_in_thread(partial(find_blocked_bridges, needs, networks))
         self.measured_at = asyncio.get_running_loop().time()
         capacity = Capacity(
             node=self._me,
@@ -75,6 +77,7 @@ class Room:
             migration_address=own_address_in_network(self._settings.migrate_network),
             networks=networks,
             processor=processor,
+            firewall=self.firewall,
         )
         if (capacity, needs) == (self._told, self.examined):
             return None

@@ -2,7 +2,10 @@
 
 from dataclasses import replace
 
-from corolistener.core.model.vm import Network
+import pytest
+
+from corolistener.core.model.vm import BridgeBlock, Network
+from corolistener.core.placement import inputs
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
 from corolistener.text import tolerance, vm_text
@@ -88,3 +91,43 @@ def test_a_lost_vm_starts_when_a_bridge_lacks_only_its_card() -> None:
     assert "no instance" in teller.play(["show vms"])[0]
     teller.play(["fault card-missing n2 lan", "fault-ends uplink-lost n2", "advance 5s"])
     assert "runs on n2" in teller.play(["show vms"])[0]
+
+
+def block(teller: Teller, node: int, *blocks: BridgeBlock) -> None:
+    vms = teller.w.daemons[NodeId(node)].config.vms
+    capacity = replace(vms.capacity, networks=(Network(LAN, ("br0",)),), firewall=blocks)
+    teller.w.reconfigure_daemon(NodeId(node), vms=replace(vms, capacity=capacity))
+    teller.play(["advance 1s"])
+
+
+@pytest.mark.parametrize(("is_certain", "target"), [(True, 3), (False, 2)])
+def test_only_a_certain_block_of_the_firewall_keeps_a_vm_away(is_certain: bool, target: int) -> None:
+    teller = cluster("3")
+    block(teller, 2, BridgeBlock("br0", "mend", is_certain))
+    teller.play(["kill n1", "advance 30s"])
+    assert f"runs on n{target}" in teller.play(["show vms"])[0]
+
+
+def test_a_vm_waits_for_the_rule_that_the_plan_has_named() -> None:
+    teller = cluster("3")
+    block(teller, 2, BridgeBlock("br0", "mend n2", True))
+    block(teller, 3, BridgeBlock("br0", "mend n3", True))
+    assert "the firewall of n3 drops the packets of br0 (`mend n3`" in str(plan(teller)["owed"])
+    teller.play(["kill n1", "advance 30s"])
+    assert "no instance" in teller.play(["show vms"])[0]
+    block(teller, 3)
+    teller.play(["advance 5s"])
+    assert "runs on n3" in teller.play(["show vms"])[0]
+
+
+def test_a_firewall_affects_only_placement() -> None:
+    teller = cluster("3")
+    block(teller, 1, BridgeBlock("br0", "mend", True))
+    teller.play(["advance 60s", "order n1 stop a", "advance 10s", "order n1 start a", "advance 10s"])
+    assert "runs on n1" in teller.play(["show vms"])[0]
+    state = core(teller).state
+    assert state.role.acting
+    assert not state.uplink.dead
+    vm = state.replica.ledger.placements["a"].vm
+    assert "`mend`" in inputs.why_vm_does_not_fit(state, vm, NodeId(1))
+    assert not inputs.why_vm_does_not_fit(state, vm, NodeId(1), there=True)

@@ -1,6 +1,7 @@
 """A network of libvirt is judged by what it is on each node."""
 
 import json
+from pathlib import Path
 
 import pytest
 
@@ -120,3 +121,28 @@ def test_a_network_whose_start_hangs_keeps_no_other_vm_down() -> None:
         wait_for(lambda: "not-known-yet" not in n2.cli("plan", "--lose", "n2", "--json", check=False).stdout, "n1 answers", 60)
         n2.cli("vm", "migrate", "web")
         made.runs_on("web", n1)
+
+
+@pytest.mark.skipif(not Path("/proc/sys/net/bridge").exists(), reason="this kernel lacks br_netfilter")
+def test_a_host_whose_firewall_drops_a_bridges_packets_gets_no_vm_on_it() -> None:
+    def filtered(cluster: Cluster) -> None:
+        wired(cluster)
+        for node in cluster.nodes[:2]:
+            node.run(["sh", "-ec", "echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables; iptables -P FORWARD DROP"])
+
+    def blocked() -> list[int]:
+        return [each["node"] for each in status(n2)["health"]["firewalls"] if each["certain"]]
+
+    mend = "iptables -I FORWARD -i guests -o guests -j ACCEPT"
+    with vms(before=filtered, timers=TIMERS) as made:
+        n1, n2, n3 = made.cluster.nodes
+        for node in made.on:
+            define(node, BRIDGED)
+        start(made, n3, "web")
+        wait_for(lambda: blocked() == [1, 2], "both firewalls are reported")
+        assert mend in n3.cli("status", check=False).stdout
+        assert mend in n3.cli("vm", "migrate", "web", "--to", "n1", check=False).stderr
+        n2.run(mend.split())
+        wait_for(lambda: blocked() == [1], "the rule of n2 is noticed")
+        n3.power_off()
+        made.runs_on("web", n2)

@@ -14,10 +14,12 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model.vm import Network
+from corolistener.core.model.need_texts import network_devices_in
+from corolistener.core.model.vm import BridgeBlock, Network
 from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.devices.ports import NET
 from corolistener.effects.vm.needs import exists_on_this_node
+from corolistener.host import firewall
 from corolistener.host.local_node import GUEST_PORT
 from corolistener.host.threads import run_in_thread
 
@@ -82,6 +84,19 @@ def needs_with_missing_device(networks: Iterable[Network]) -> list[str]:
     Of several cards, libvirt takes the first with the fewest VMs. So only a missing first card fails every start.
     """
     return [each.need for each in networks if each.devices and not exists_on_this_node(f"device {each.devices[0]}")]
+
+
+def find_blocked_bridges(needs: Iterable[str], networks: Collection[Network]) -> tuple[BridgeBlock, ...]:
+    """Return the bridges behind these needs whose packets the firewall drops. Blocks.
+
+    libvirt makes the rules for its own bridges. A bridge without an uplink may be routed, and then its guests need no rule for
+    packets that stay on it.
+    """
+    own = {each.need for each in networks if each.local}
+    bridges = network_devices_in(each for each in needs if each.startswith("bridge ") and each not in own)
+    bridges.update(each.devices[0] for each in networks if len(each.devices) == 1)
+    blocks = firewall.find_blocks(sorted(bridges)[:NETWORKS_MOST])
+    return tuple(BridgeBlock(name, each.command, each.is_certain and _has_uplink(name)) for name, each in blocks.items())
 
 
 def _has_uplink(bridge: str) -> bool:
