@@ -2,11 +2,16 @@
 
 import asyncio
 import contextlib
+import os
 from operator import attrgetter
+from types import SimpleNamespace
 
 import pytest
 
+from corolistener.core.model import needs
 from corolistener.core.model.config import Cluster, ConfigId, EvictionPolicy, NodeEntry, OnShutdown, ProofKind
+from corolistener.core.model.rows import Placed, Version
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import FeedWatchdog, SwitchWatchdog
 from corolistener.daemon.node import vm_effects
@@ -316,3 +321,37 @@ def test_each_process_is_a_new_incarnation_of_the_same_boot(daemon):
     second = daemon.start()
     assert first.boot == second.boot != ""
     assert first.incarnation != second.incarnation
+
+
+def test_the_core_learns_the_capacity_and_what_it_answers_for(daemon):
+    async def need_a_bridge(node):
+        vm = Vm("web", 1024, later=needs.build_vm_later(["bridge absent0"]))
+        node.vms.update_managed_vms(Version(), {"web": Placed(vm, 2, 1)})
+        async with asyncio.timeout(30):
+            while not (node.vms.capacity and node.vms.capacity.lacks):
+                await asyncio.sleep(0.01)
+
+    vms = daemon.start(then=need_a_bridge).vms
+    assert vms.capacity.lacks == {"bridge absent0"}
+    assert vms.examined == needs.checksum_of(vms.capacity.lacks)
+
+
+def test_the_core_learns_of_failed_trial_starts(daemon):
+    refused = (("no such machine type", frozenset({"web"})),)
+
+    def fail_trial(node):
+        node.vms._trials = SimpleNamespace(refused=refused, tried="0123")
+        node.vms._update_capacity(Capacity(1, 1024, 1))
+        assert (node.config.vms.capacity.refused, node.config.vms.tried) == (refused, "0123")
+
+    daemon.start(then=fail_trial)
+
+
+def test_only_a_reload_counts_as_one(daemon):
+    def reload(node):
+        node.apply_settings(node.settings, CLUSTER)
+        assert daemon.last(events.Configured) == events.Configured(node.config, True)
+        node._on_capacity_changed()
+        assert daemon.last(events.Configured) == events.Configured(node.config, False)
+
+    assert daemon.start(then=reload).pid == os.getpid()
