@@ -89,6 +89,13 @@ def judged(nvram, attached):
     return build_vm_and_why_unmanaged("web", written, live, rules, DEFINITION)[0]
 
 
+def test_the_processor_of_the_host():
+    for disabled, text in ((frozenset(), "[]"), (frozenset({"hle", "avx2"}), '["avx2", "hle"]')):
+        stored = [("host-cpu", text), ("needs", "[]")]
+        assert of_vm(replace(ROW.vm, later=needs.build_vm_later([], host_cpu=disabled))) == stored
+        assert row_with(stored).vm.later.host_cpu == disabled
+
+
 def test_what_a_hypervisor_reports():
     assert of_vm(judged("/var/lib/libvirt/qemu/nvram/web.fd", "b.img")) == [
         ("cpu", '["EPYC -hle +svm"]'),

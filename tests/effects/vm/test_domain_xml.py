@@ -245,6 +245,21 @@ def test_a_usb_device_ties_its_vm_unless_it_is_optional_and_named(source: str, t
     assert bool(judged(f"<hostdev type='usb'>{source}</hostdev>", Manage.SHARED)[2]) == tied
 
 
+@pytest.mark.parametrize(
+    ("cpu", "disabled"),
+    [
+        ("<cpu mode='host-passthrough'/>", set()),
+        ("<cpu mode='maximum'><feature policy='disable' name='avx2'/></cpu>", {"avx2"}),
+        ("<cpu mode='custom'><model>Westmere</model></cpu>", None),
+    ],
+)
+def test_an_instance_reports_that_it_has_the_processor_of_its_host(cpu: str, disabled: set[str] | None) -> None:
+    live = parse_content(f"<domain type='kvm'>{cpu}</domain>")
+    rules = Rules(VmSettings(), ME, POOLS)
+    vm, _ = build_vm_and_why_unmanaged(VmName("web"), parse_content(frame("")), live, rules, "")
+    assert vm.later.host_cpu == disabled
+
+
 def test_a_directory_on_the_share_ties_nothing() -> None:
     assert judged("<filesystem><source dir='/srv/shared/www'/></filesystem>", Manage.SHARED) == (None, {"/srv/shared"}, "")
     assert judged("<filesystem><source socket='/run/fs'/></filesystem>", Manage.SHARED)[2]

@@ -65,6 +65,19 @@ def test_a_shared_volume_group_may_be_called_mirror():
     assert "/dev/mirror/web" in written_paths(found, {})
 
 
+def test_a_9p_directory_on_the_share_prevents_only_a_migration():
+    directory = "<devices><filesystem><source dir='/srv/www'/><target dir='www'/></filesystem></devices>"
+    rules = Rules(VmSettings(shared_storage=("/srv",)), 1, {})
+    with contextlib.closing(libvirt.open("test:///default")) as connection:
+        domain = connection.createXML(XML.replace("</os>", f"</os>{directory}"))
+        try:
+            found = inspect_domain(domain, rules, "saved")
+        finally:
+            domain.destroy()
+    assert not found.why
+    assert "9p" in found.observed.immovable
+
+
 def test_no_limit_drops_a_mirror():
     many = [f"{kind} {number}" for kind in ("bridge", "its", "mirror") for number in range(needs.NEEDS_MOST + 1)]
     assert len(needs.build_vm_later(many).needs.mirrors) == needs.NEEDS_MOST + 1
