@@ -21,6 +21,8 @@ ONLY_COPY = {"name": "web", "stage": "ready", "sole": 3, "copies": [{"node": 3},
 def machine(root, monkeypatch):
     """A fresh machine that could hold mirrors, and reaches a qnetd."""
     prepare(root, monkeypatch)
+    for connect in ("socket.create_connection", "corolistener.effects.peer.pull._resolve_and_connect"):
+        monkeypatch.setattr(connect, lambda *_, **__: pytest.fail("no refusal came before the connection"))
     monkeypatch.setattr(mirror_host, "unmet_requirements", lambda *_: iter(()))
     monkeypatch.setattr(mirror_host, "why_group_not_own", lambda *_: "")
     monkeypatch.setattr(qdevice_client, "why_unusable", lambda *_: "")
@@ -55,6 +57,7 @@ def make_member(root, *others, address=None):
     addresses = enumerate((address or own_address(), *others), 3)
     nodes = "".join(f"node {{\nnodeid: {node}\nring0_addr: {each}\n}}\n" for node, each in addresses)
     (root / "corosync.conf").write_text(f"totem {{\nversion: 2\ncluster_name: vms\n}}\nnodelist {{\n{nodes}}}\n")
+    (root / "key").touch(0o600)
     (root / "key").write_bytes(b"k" * 256)
 
 
@@ -127,6 +130,29 @@ def test_a_second_init_changes_neither_the_volume_group_nor_the_disk(refused, ro
 
 def test_init_forces_nothing_without_a_named_disk(refused):
     assert "--force needs --disk" in refused(*init("--force"))
+
+
+def test_a_second_init_keeps_the_first_nodes_address(refused, root):
+    make_member(root)
+    assert "repeat the command without --address" in refused("init", "--dry-run", "--address", "198.51.100.2")
+
+
+def test_init_takes_no_cloud_ip_that_another_machine_has(monkeypatch, refused):
+    monkeypatch.setattr("corolistener.cli.setup.init_options.is_arp_answered", lambda _: True)
+    assert "another machine has" in refused(*init("--cloud-ip", "198.51.100.10/24", "--device", "lo"))
+
+
+@pytest.mark.parametrize(
+    ("words", "complaint"),
+    [
+        (init("--mirror", "vg0"), "--mirror needs --vms"),
+        (init(*VMS, "--mirror-network", "10.0.0.0/24"), "--mirror-network needs --mirror"),
+        (("join", "198.51.100.2", "--dry-run", "--mirror", "vg0", "--vms", "none"), "--mirror needs a hypervisor"),
+    ],
+    ids=["no hypervisor", "no group", "a node that only votes"],
+)
+def test_half_of_a_mirrors_options_is_refused(refused, words, complaint):
+    assert complaint in refused(*words)
 
 
 # join
@@ -241,6 +267,57 @@ def test_only_the_last_node_starts_vms_at_boot_again(typed, root, daemon, monkey
     assert typed("leave", "--remove", "--forget", "--yes").status == 0
     assert (originals.AUTOSTART / "web.xml").is_symlink() == is_last
     assert not sleep.DROP_IN.exists()
+
+
+# changes of a running cluster
+
+
+def test_the_last_current_copy_is_not_removed(refused, root, daemon):
+    make_member(root, "198.51.100.2")
+    daemon.reply = status(3, 2, mirrors=[ONLY_COPY | {"sole": 2}])
+    assert "no host but n2 is known to have a current copy of web" in refused("node", "remove", "n2")
+
+
+def test_a_running_node_keeps_its_address(refused, root, daemon):
+    make_member(root, "198.51.100.2")
+    daemon.reply = status(3, 4)
+    assert "node 4 is running" in refused("node", "edit", "n4", "--address", "198.51.100.3")
+
+
+@pytest.mark.parametrize(
+    ("words", "complaint"),
+    [(("qdevice", "192.0.2.9"), "all nodes must be members"), (("keygen", "--rotate"), "a new key would lock it out")],
+    ids=["qdevice", "rotate"],
+)
+def test_no_node_may_miss_a_new_tie_breaker_or_key(refused, root, daemon, words, complaint):
+    make_member(root, "198.51.100.2")
+    daemon.reply = status(3, 4)
+    daemon.reply["nodes"][1]["member"] = False
+    assert complaint in refused("config", *words)
+
+
+def test_a_key_in_another_place_is_not_rotated(refused, root, daemon):
+    make_member(root, "198.51.100.2")
+    conf = root / "corosync.conf"
+    conf.write_text(conf.read_text().replace("totem {", "totem {\nsecauth: on\nkeyfile: /root/own-key"))
+    daemon.reply = status(3, 4)
+    assert "copy the key to" in refused("config", "keygen", "--rotate")
+
+
+@pytest.mark.parametrize("rule", ["qdevice.why_unreachable", "qnetd.objection_to_change"])
+def test_a_quorum_device_obeys_an_objection(refused, root, daemon, monkeypatch, rule):
+    make_member(root, "198.51.100.2")
+    daemon.reply = status(3, 4)
+    monkeypatch.setattr("corolistener.cli.setup.qdevice._why_device_is_unusable", lambda *_: "")
+    monkeypatch.setattr("corolistener.cli.setup.qdevice.why_unreachable", lambda *_: "")
+    monkeypatch.setattr(f"corolistener.cli.setup.{rule}", lambda *_: "objection")
+    assert "objection" in refused("config", "qdevice", "192.0.2.9")
+
+
+def test_a_pushed_file_names_no_qnetd_of_a_namesake(refused, root, daemon, monkeypatch):
+    make_member(root, "198.51.100.2")
+    monkeypatch.setattr(qnetd, "objection_to_change", lambda *_: "objection")
+    assert "objection" in refused("config", "push", str(root / "corosync.conf"))
 
 
 # disk

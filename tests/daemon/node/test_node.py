@@ -327,9 +327,10 @@ def test_the_core_learns_the_capacity_and_what_it_answers_for(daemon):
     async def need_a_bridge(node):
         vm = Vm("web", 1024, later=needs.build_vm_later(["bridge absent0"]))
         node.vms.update_managed_vms(Version(), {"web": Placed(vm, 2, 1)})
-        async with asyncio.timeout(30):
-            while not (node.vms.capacity and node.vms.capacity.lacks):
-                await asyncio.sleep(0.01)
+        for _ in range(3000):
+            if node.vms.capacity and node.vms.capacity.lacks:
+                break
+            await asyncio.sleep(0.01)
 
     vms = daemon.start(then=need_a_bridge).vms
     assert vms.capacity.lacks == {"bridge absent0"}

@@ -135,7 +135,7 @@ def test_a_host_whose_firewall_drops_a_bridges_packets_gets_no_vm_on_it() -> Non
 
     mend = "iptables -I FORWARD -i guests -o guests -j ACCEPT"
     with vms(before=filtered, timers=TIMERS) as made:
-        n1, n2, n3 = made.cluster.nodes
+        _, n2, n3 = made.cluster.nodes
         for node in made.on:
             define(node, BRIDGED)
         start(made, n3, "web")
