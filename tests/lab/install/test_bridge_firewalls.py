@@ -37,6 +37,7 @@ def rule_sets(host):
 def bridged_host(rack):
     (host,) = rack.add_hosts(1, "firewalls")
     host.run(["systemctl", "disable", "--now", "firewalld"])
+    host.run(["nft", "flush", "ruleset"])  # firewalld leaves rules if it is stopped while it starts
     host.run(["sh", "-ec", BRIDGE + GUEST.format(1) + GUEST.format(2)])
     return host
 
