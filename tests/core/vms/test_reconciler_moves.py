@@ -137,6 +137,13 @@ def test_a_guest_that_has_arrived_paused_is_reported_as_immovable():
     assert "could crash" in side.inventory.instances[0].immovable
 
 
+def test_a_guest_that_has_arrived_paused_from_outside_the_cluster_is_immovable_too():
+    side = Side(SOURCE)
+    for pause in (Pause.BUSY, Pause.CALL, Pause.USER):
+        side.sees(SUSPENDED, pause)
+    assert "could crash" in side.inventory.instances[0].immovable
+
+
 def test_a_guest_that_was_started_paused_can_migrate():
     side = Side(SOURCE)
     side.sees(SUSPENDED, Pause.USER)

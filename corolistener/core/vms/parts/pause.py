@@ -19,7 +19,7 @@ class PauseState:
     - `woken`: True if an operator asked to resume the VM after its user had paused it, or to wake its guest.
     - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
     - `from_birth`: True if this process has seen the instance appear paused, and has neither seen it run nor resumed it.
-    - `migrated`: True if a move has brought the instance.
+    - `migrated`: True if a migration has brought the instance.
     - `troubles`: the number of consecutive pauses caused by failures. The last such pause began at `troubled_at`.
     - `elsewhere`: the generation in which this node asks for the VM to be tried on another node.
     """
@@ -65,6 +65,9 @@ class PauseState:
         self.from_birth = True
         self.migrated = migrated
         self.ours = suspending
+
+    def mark_as_migrated(self) -> None:
+        self.migrated = True
 
     def on_report(self, labelled: bool) -> None:
         self.labelled = labelled
