@@ -22,6 +22,7 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.wish import Goal
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import migration
@@ -184,12 +185,21 @@ def _update_row(draft: Draft, row: Placed, node: NodeId, report: Report) -> None
         draft.forget_row(row, report.unmanaged)
     elif report.brought and (node != row.node or origin.is_elsewhere(row.vm, node)):
         _on_brought_instance(draft, row, node, report)
+    elif _is_stop_interrupted(row, node, report):
+        draft.put_row(wishes.with_wish(draft.s, row, Goal.STOP))
     elif (
         changed := _row_updated_from_report(
             row, node, report, _check_vm_should_run(draft, node, report), draft.s.in_force.nodes
         )
     ) != row:
         _put_row_and_log_freeze(draft, row, changed)
+
+
+def _is_stop_interrupted(row: Placed, node: NodeId, report: Report) -> bool:
+    """Return whether the node was lost while the guest shut down. The proof has ended the stop, but not the instance."""
+    is_off_here = row.node == node and not (row.on or row.to or row.frozen)
+    is_suspended = report.state is VmState.SUSPENDED and report.pause in (Pause.OTHER.value, Pause.NODE.value)
+    return is_off_here and is_suspended and report.ending and report.generation == row.generation
 
 
 def _on_brought_instance(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
