@@ -75,6 +75,7 @@ class HarmChecker(VmRule):
         super().__init__(records)
         self.sides, self.next_at = Sides(self.world), 0
         self.rings: list[Ring] = []
+        self.daemon_count = 0
         self.replaceable: dict[NodeId, int] = {}
         self.succeeded: dict[NodeId, int] = {}
         self.failed: dict[NodeId, int] = {}
@@ -93,8 +94,10 @@ class HarmChecker(VmRule):
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         rings = [corosync.ring for corosync in self.world.totem.nodes.values()]
-        if self.world.heap.now >= self.next_at or rings != self.rings:  # a ring may last only a moment
+        has_changed = rings != self.rings or len(self.world.daemons) != self.daemon_count
+        if self.world.heap.now >= self.next_at or has_changed:  # a ring may last a moment, and no event follows the last daemon
             self.rings = rings
+            self.daemon_count = len(self.world.daemons)
             self._update_records()
         return None
 
