@@ -26,8 +26,8 @@ from corolistener.core.protocol.requests import (
 )
 from corolistener.core.recovery import migration
 from corolistener.core.recovery.agenda import agenda_of
-from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
-from corolistener.ids import NodeId, VmName
+from corolistener.core.recovery.planning import DRAIN_ATTEMPTS, REPORT_LAG_MS
+from corolistener.ids import Instant, NodeId, VmName
 
 # -- balance
 
@@ -75,6 +75,17 @@ def maintenance_result(s: OperatorsScope, each: Followed, request: MaintenanceRe
             assert_never(state)
 
 
+def wait_for_new_obstacles(s: OperatorsScope, each: Followed, now: Instant) -> None:
+    """Let a drain wait for the next reports when it meets a new obstacle. A snapshot's job outlasts the pause of its VM."""
+    if not isinstance(each.request, MaintenanceRequest) or not each.request.drain:
+        return
+    rows = [row for row in s.replica.ledger.placements_on(each.request.node) if row.on and not row.to]
+    obstacles = {why for row in rows if (why := inputs.why_immovable(s, row)) and not migration.why_not_movable_yet(s, row)}
+    if obstacles - each.obstacles and now + REPORT_LAG_MS <= each.until:
+        each.stale_until = Instant(now + REPORT_LAG_MS)
+    each.obstacles = obstacles
+
+
 def _track_drain_result(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
     """A drain is done when no VM should run on the node, and no resync needs it.
 
@@ -116,7 +127,7 @@ def _unmovable_vms(s: OperatorsScope, each: Followed, left: list[Placed], node: 
 def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
     """Return whether the drain waits for a VM that cannot be migrated.
 
-    A shutdown, or a job that has paused its VM, ends soon. Any other obstacle may have ended just before the request.
+    A shutdown, or a job that has paused its VM, ends soon. Any other obstacle may have ended since its report.
     """
     if wishes.wants_instance_ended(s, row):
         return True

@@ -59,7 +59,8 @@ class Followed:
     - `final`: the VMs whose move would fail with any target.
     - `targets`: for `balance`, the node on which each VM of the agenda should end.
     - `done_at`: the version of the ledger in which the goal was reached.
-    - `stale_until`: until this time, a report may be older than the request; None afterwards.
+    - `stale_until`: until this time, a report may be older than the request, or an obstacle may pass; None afterwards.
+    - `obstacles`: for `drain`, why VMs cannot migrate. An obstacle is left out while the drain waits for its VM anyway.
     """
 
     request: FollowedRequest
@@ -78,6 +79,7 @@ class Followed:
     targets: dict[VmName, NodeId] = field(default_factory=dict)
     done_at: Version | None = None
     stale_until: Instant | None = None
+    obstacles: set[str] = field(default_factory=set)
 
 
 @dataclass(slots=True)

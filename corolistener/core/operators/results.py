@@ -77,6 +77,7 @@ def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instan
                 del followed[number]
             continue
         each.forced = each.forced or _has_cut_power(s, each)  # the next daemon of that node does not know it
+        node_results.wait_for_new_obstacles(s, each, now)
         result = _track_result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.emit(_build_answer(number, followed.pop(number), result))
