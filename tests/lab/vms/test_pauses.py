@@ -14,6 +14,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted, status
+from lab.texts import encrypted_conf
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -133,6 +134,21 @@ def test_its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it() -> No
         wait_for(lambda: "running" in reason(n3, "web"), "it runs")
         wait_for(lambda: "by its user" not in shown(n1, "web"), "and nobody speaks of it any more")
         assert made.witness.starts("web") == 1
+
+
+@pytest.mark.quiet("vm-paused")
+def test_vms_that_their_user_starts_or_restores_paused_are_drained() -> None:
+    with vms(nodes=2, conf=encrypted_conf, timers={"token": 3000, "coefficient": 0}) as made:
+        n1, n2 = made.cluster.nodes
+        for name in ("web", "db"):
+            made.start(name, n2)
+        ripe(made)
+        for command in ("destroy web", "start web --paused", "suspend db", "managedsave db", "start db"):
+            n2.hypervisor.virsh(*command.split())
+        wait_for(lambda: all("by its user" in shown(n1, name) for name in ("web", "db")), "both pauses are the user's")
+        n1.cli("drain", "n2", timeout=120)
+        assert not n2.hypervisor.processes()
+        assert all("paused" in reason(n1, name) for name in ("web", "db"))
 
 
 def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:

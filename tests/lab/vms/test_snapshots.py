@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -14,7 +15,7 @@ from lab.texts import encrypted_conf
 from lab.vm_stories import vms
 from lab.vms.test_belongings import furnish, start, xml_of
 from lab.vms.test_pauses import reason, shown
-from lab.waiting import wait_for
+from lab.waiting import stays, wait_for
 
 pytestmark = pytest.mark.quiet
 
@@ -82,3 +83,38 @@ def test_a_vm_moves_right_after_a_snapshot_was_deleted(made, command):
     assert deletion.returncode == 0
     n2.cli(*command)
     assert n2.hypervisor.states()["db"] == "running"
+
+
+@pytest.mark.quiet("vm-not-moved")
+def test_a_drain_waits_for_a_new_snapshot(made):
+    n1, n2 = made.on
+    pid = n1.hypervisor.processes()["db"]
+    script = f"for each in $(seq 300); do test -e {ENOUGH} || virsh -q -c qemu:///system snapshot-create-as db s$each; done"
+    with n1.popen(["sh", "-ec", script]), ThreadPoolExecutor() as threads:
+        try:
+            wait_for(lambda: held_in_a_snapshot(n1, pid), "a snapshot takes long", 120, 0.03)
+            drain = threads.submit(n2.cli, "drain", "n1", timeout=120)
+            wait_for(lambda: noted(n1, "vm-not-moved", vm="db") or drain.done(), "the drain waits for the VM")
+        finally:
+            n1.path(ENOUGH).touch()
+            os.kill(pid, signal.SIGCONT)
+        drain.result()
+    assert n2.hypervisor.states()["db"] == "running"
+    assert "s1" in wait_for(lambda: n2.hypervisor.virsh("snapshot-list", "db", "--name").split(), "its snapshots follow")
+
+
+def test_a_migration_at_the_end_of_a_save_keeps_the_memory(made):
+    n1, n2 = made.on
+    pid = n1.hypervisor.processes()["db"]
+    os.kill(pid, signal.SIGSTOP)
+    with n1.popen(["virsh", "-q", "-c", "qemu:///system", "managedsave", "db"]) as save, ThreadPoolExecutor() as threads:
+        try:
+            wait_for(lambda: "running a save" in n2.cli("drain", "n1", "--dry-run", check=False).stdout, "the job is known")
+            move = threads.submit(n2.cli, "vm", "migrate", "db", check=False)
+            wait_for(lambda: noted(n2, "request", verb="vm-move"), "the daemon has the request", 30, 0.05)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+    assert (save.returncode, move.result().returncode) == (0, 1)
+    stays(lambda: not n1.hypervisor.processes() and not n2.hypervisor.processes(), "the VM does not boot", 6)
+    n1.hypervisor.virsh("start", "db")
+    assert "restored" in reason(n1, "db")

@@ -55,6 +55,24 @@ def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
         made.runs_on("web", n3)
 
 
+def test_a_request_meets_a_restart_of_the_master_and_a_removed_node_leaves_its_stopped_vm() -> None:
+    with vms(fencing=NO_AGENT, timers=CALM) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        n1.kill_daemon()
+        stop = n2.cli("vm", "stop", "web", "--force", check=False, timeout=25)
+        if stop.returncode:
+            assert "ask again" in stop.stderr
+            wait_for(lambda: not n2.cli("vm", "stop", "web", "--force", check=False).returncode, "the master is back")
+        n3.stop_daemon()
+        n3.power_off()
+        wait_for(lambda: len(n1.membership().members) == 2, "it has left the ring")
+        n1.cli("node", "remove", "n3")
+        wait_for(lambda: noted(n1, "node-dismissed", node=3) or noted(n2, "node-dismissed", node=3), "its vote ends")
+        n1.cli("vm", "start", "web")
+        made.runs_on("web", n1, n2)
+
+
 def test_a_host_that_is_shut_down_without_room_elsewhere_stops_its_vms() -> None:
     """A VM that cannot be moved is shut down cleanly. It is owed until its node is back, and then runs there again."""
     with vms(vms={"on_shutdown": "stop"}) as made:
