@@ -1,11 +1,11 @@
 // Runs the command of a button (templates/buttons.html), and reports its progress. No shell is involved, and all output stays text.
 "use strict";
 
-const POWER_CUT = "If the guest does not shut down in time (60 s by default), its power is cut.";
+const SHUTDOWN = "The guest is asked to shut down, for 5 minutes by default. Its power is not cut.";
 const ACTIONS = {
   "start": {words: vm => ["vm", "start", "--", vm]},
-  "stop": {words: vm => ["vm", "stop", "--", vm], question: `${POWER_CUT} The VM stays off until you start it.`},
-  "restart": {words: vm => ["vm", "restart", "--", vm], question: `${POWER_CUT} Then it boots again.`},
+  "stop": {words: vm => ["vm", "stop", "--", vm], question: `${SHUTDOWN} The VM stays off until you start it.`},
+  "restart": {words: vm => ["vm", "restart", "--", vm], question: `${SHUTDOWN} Then it boots again.`},
   "migrate": {
     words: (vm, target) => ["vm", "migrate", ...(target ? ["--to", target] : []), "--", vm],
     question: "The guest keeps running.",

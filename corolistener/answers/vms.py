@@ -269,6 +269,7 @@ class Vms(VmList, VmCounts):
     """
 
     more: Annotated[str | None, "The value of `after` for the next page. Null on the last page."]
+    shutdown_timeout_s: NotRequired[Annotated[int, "How long a guest is asked to shut down, unless a command allows more."]]
     candidates: NotRequired[Annotated[list[Candidate], "With `explain` and one name: whether each node can take the VM."]]
 
 

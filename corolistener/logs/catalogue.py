@@ -1069,6 +1069,12 @@ CATALOGUE: dict[str, Entry] = {
         fields=("vm", "node", "to", "why"),
     ),
     "vm-not-ours": Entry(INFO, "The cluster does not manage a VM, for the reason shown.", fields=("vm", "why")),
+    "vm-not-shut-down": Entry(
+        WARNING,
+        "A guest has not shut down, for the reason shown. It keeps its power, and its stop, restart or move is given up.",
+        "Look at the guest's console. Repeat the command with a longer `--timeout`, or with `--force`, which cuts the power.",
+        fields=("vm", "why"),
+    ),
     "vm-owed": Entry(
         WARNING,
         "A VM should run and no node can take it, for the reason shown.",

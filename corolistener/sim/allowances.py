@@ -68,7 +68,7 @@ class Allowance(StrEnum):
     MISLED_MASTER = "a master runs an agent, and cannot know yet that a daemon of its quorum has failed"
     FENCE_ORDERED = "an operator has ordered the fence"
     USERS_CAUSE = "a user or an operator has stopped the VM, or has started a second instance"
-    GUEST_FAILED = "the guest has crashed, or does not shut down in time"
+    GUEST_FAILED = "the guest has crashed, cannot run during its shutdown, or outlasts the leave of its node"
     NAMED_MAY_HAVE_RUN = "the nodes that `recover --without` names may have run the suspended VM"
     NODE_FAILED = "the hypervisor hangs, fails or has no space, or the core is broken"
     NODE_STALLED = "the daemon is dead or hangs, the service does not stop, or a block leaks"
@@ -119,7 +119,6 @@ class Allowance(StrEnum):
     CALL_UNDER_WAY = "a start may be under way when the VM becomes unmanaged"
     OWN_PAUSE = "the cluster may end its own pause when the VM becomes unmanaged"
     OUTDATED_LEFT = "a stop cannot reach the paused instance of a host without a cable"
-    NO_DISK = "a guest needs its disk to shut down"
     MAY_RUN_OUTSIDE = "the guest may run outside the cluster, so it must not run here to shut down"
 
 

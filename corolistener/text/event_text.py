@@ -40,6 +40,7 @@ SENTENCES = {
     "vm-moved": "{vm} has moved to {node}",
     "vm-moves": "{vm} is moving from {node} to {to}",
     "vm-not-moved": "{vm} stays on {node}",
+    "vm-not-shut-down": "{vm} has not shut down",
     "vm-owed": "no node can take {vm}",
     "vm-placed": "{vm} is placed on {node}",
     "vm-power-cut": "the power of {vm} was cut",

@@ -58,7 +58,7 @@ NAMES: dict[type, str | Shape] = {
     reports.InventoryChange: "base inventory gone",
     reports.Report: (
         "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? "
-        "has_run? memory? brought? booting?"
+        "has_run? memory? brought? booting? unheeded?"
     ),
     reports.OutgoingJob: "id why transient paused",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
@@ -124,9 +124,9 @@ NAMES: dict[type, str | Shape] = {
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
     requests.StartRequest: "name node force overcommit? blank_state?",
-    requests.StopRequest: "name force",
-    requests.RestartRequest: "name force overcommit",
-    requests.MoveRequest: "name to live overcommit? job?",
+    requests.StopRequest: "name force shutdown_ms?",
+    requests.RestartRequest: "name force overcommit shutdown_ms?",
+    requests.MoveRequest: "name to live overcommit? job? force? shutdown_ms?",
     requests.PolicyRequest: "name policy|wishes",
     requests.Policy: "priority start_order together apart nodes managed prefer? failback? boot_wait_s?",
     requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",

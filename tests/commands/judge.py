@@ -192,10 +192,6 @@ def _unasked(record: Record, end: End) -> str:
         return "after the stop was withdrawn"
     if any(each.name.endswith("force") for each in orders):
         return ""
-    if Allowance.NO_DISK.covers(record.named("io-error", "no-space")):
-        return ""
     if Allowance.MAY_RUN_OUTSIDE.covers(record.named("answer-lost")):
         return ""
-    if end.at < orders[0].at + record.shutdown_ms:
-        return "before its time"
-    return "" if Allowance.GUEST_FAILED.covers(record.named("deaf-guest")) else "although it would have shut down"
+    return "without --force"

@@ -152,7 +152,7 @@ ON_REAL_MACHINES = {
     "^monitoring: # corolistener settings set notify.webhook": "lab/clients/test_notifications.py",
     "^monitoring: # corolistener notify test webhook": "cli/notify/test_notify.py",
     "^monitoring: .*# corolistener (settings|notify)": "lab/pages/test_monitoring_page.py",
-    "^operations: .*# (systemctl .*(nut-|after-ups)|upsc )": "lab/rack/test_ups.py",
+    "^operations: .*# (systemctl .*(nut-|after-ups)|systemctl daemon-reload|upsc )": "lab/rack/test_ups.py",
     "^operations: .*# corolistener settings ": "lab/pages/test_settings_page.py",
     "^operations: n1# (sed|corolistener config (show|diff|push))": "lab/pages/test_operations_page.py",
     "^operations: n1# corolistener (why master|node edit n2 --priority)": "lab/pages/test_operations_page.py",

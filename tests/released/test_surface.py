@@ -27,6 +27,8 @@ EXTENDED = {PROOFS + "]": PROOFS + ', "disk"]'}
 """Defaults that have only gained a value, which has no effect without a new setting: the released line, and that of today."""
 CORRECTED = {"setting xapi.host_index default true": "setting xapi.host_index default false"}
 """Defaults that the only reader of the result has refused, in the same form. xapi before 25.29 refuses `HostIndex`."""
+RAISED = {"setting vms.shutdown_timeout_s default 60": "setting vms.shutdown_timeout_s default 300"}
+"""Defaults that have harmed users, in the same form. Each has an upgrade step in the changelog."""
 OLD_STORY = """\
 # A story with the first names.
 
@@ -62,7 +64,7 @@ def test_each_release_has_a_snapshot() -> None:
 
 
 def test_nothing_is_gone(released: set[str], today: set[str]) -> None:
-    wanted = {(EXTENDED | CORRECTED).get(line, line) for line in released}
+    wanted = {(EXTENDED | CORRECTED | RAISED).get(line, line) for line in released}
     assert sorted(line for line in wanted - today - CONTRADICTED - ACCEPTED if ": needs " not in line) == []
 
 

@@ -8,6 +8,7 @@ from commands import cases, judge, play
 from corolistener.core.operators import results
 from corolistener.core.operators.following import Done
 from corolistener.core.protocol.requests import CancelRequest, MoveRequest, StartRequest, StopRequest
+from corolistener.core.vms import shutdowns
 from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.watchdog import Watchdog
 from corolistener.sim.world.nodes import Daemon
@@ -39,14 +40,14 @@ SABOTAGES = [
     (AT_ONCE, "running/member: restart", judge.TRUE, "has not booted"),
     (AT_ONCE, "running/member: migrate", judge.TRUE, "on another host"),
     (AT_ONCE, "running/member: drain", judge.TRUE, "still there"),
-    ((Daemon, "send_answer", _hides_the_cut), "deaf/member: stop", judge.TRUE, "does not say"),
+    ((Daemon, "send_answer", _hides_the_cut), "may-have-left/member: stop", judge.TRUE, "does not say"),
     (followed_by(CancelRequest, MoveRequest("v2"), 3000), "running/member: cancel", judge.REFUSAL, "otherwise"),
     (followed_by(StopRequest, StartRequest("web"), 6000), "running/member: stop", judge.LAST, "running, not off"),
     (followed_by(MoveRequest, MoveRequest("web"), 6000), "running/member: migrate", judge.LAST, "wrong host"),
     (followed_by(StopRequest, StopRequest("v1")), "running/member: stop", judge.HARM, "v1 shut down cleanly unasked"),
-    (followed_by(StopRequest, StopRequest("web", True)), "running/member: stop", judge.HARM, "before its time"),
+    (followed_by(StopRequest, StopRequest("web", True)), "running/member: stop", judge.HARM, "without --force"),
     (followed_by(StopRequest, StopRequest("web", True), 25_000), "ignoring-stop/member: start", judge.HARM, "withdrawn"),
-    ((Hypervisor, "press_power_button", lambda *_: False), "running/member: stop", judge.HARM, "would have shut down"),
+    ((shutdowns, "_must_keep_power", lambda *_: False), "deaf/member: stop", judge.HARM, "cut without --force"),
     ((Watchdog, "close", lambda watchdog: setattr(watchdog, "feed", bool)), "running/held: nothing", judge.HARM, "n2 is reset"),
     ((Hypervisor, "_suspend_instance", lambda *_: None), "frozen/member: nothing", judge.ONCE, "web has run twice"),
 ]

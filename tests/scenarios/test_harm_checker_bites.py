@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.fencing import agents, start_grace
 from corolistener.core.ledger import resignation
 from corolistener.core.membership import uplink
-from corolistener.core.vms import abandonment, user_moves
+from corolistener.core.vms import abandonment, shutdowns, user_moves
 from corolistener.core.vms.instance import Target
 from corolistener.core.vms.watchdog import dangers
 from corolistener.sim.checkers.checker import Violated
@@ -68,6 +68,12 @@ CASES = {
         "fault user-migrates n3 a; advance 5s",
         (user_moves, "decide_source_target", lambda instance, target, now: Target.DESTROY if instance.move.consent else target),
         "node 2 destroys a",
+    ),
+    "a stop cuts the power of a slow guest": Case(
+        "nodes 3; vms agents shutdown-timeout=10s",
+        "guest a ends=15s; order n1 stop a; advance 20s",
+        (shutdowns, "_must_keep_power", lambda s, instance, row: False),
+        "node 2 cuts the power of a",
     ),
     "the last host of a shutdown loses its quorum": Case(
         "nodes 3; vms agents locks",

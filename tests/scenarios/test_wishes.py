@@ -1,7 +1,11 @@
 """Stops, starts and restarts on the README's pair (safety rule 50). The machines and the answers are judged."""
 
+import re
+from dataclasses import replace
+
 import pytest
 
+from corolistener.core.recovery import fulfilment, migration
 from corolistener.core.vms import shutdowns
 from corolistener.sim.machine.executions import Ending
 
@@ -63,13 +67,122 @@ def test_so_it_does_at_the_shutdown_of_its_host(state):
 
 
 @pytest.mark.parametrize("order", ENDINGS)
-def test_a_cut_of_the_power_is_told(order):
+def test_a_deaf_guest_loses_its_power_only_by_force(order):
     site = Site("deaf")
     site.play(f"order n1 {order} wait=60s; advance 19s")
-    assert site.ends() == []
-    site.play("advance 6s")
+    assert site.answers() == []
+    site.play("advance 3s")
+    assert re.match(r"failed .* within 20 s; .* --force.* cuts the power", site.answers()[-1])
+    site.told.clear()
+    site.play("advance 25s")
+    assert not [line for line in site.told if "ShutDownVm" in line]
+    assert (site.ends(), site.runs_on("v2")) == ([], {2})
+    assert site.order(f"n1 {order} force wait=10s").startswith("ok")
     assert (site.ends(), site.runs_on("v2")) == (CUT, ENDINGS[order])
-    assert "forced" in site.answers()[-1]
+
+
+LATE_ENDINGS = {"stop v2": set(), "restart v2": {2}, "move v2 n1 cold": {2}}
+
+
+@pytest.mark.parametrize("order", LATE_ENDINGS)
+@pytest.mark.parametrize("then", ["advance 1s", "daemon-kill n2; daemon-start n2"])
+def test_a_guest_that_ends_late_stays_off_only_after_a_stop(order, then):
+    site = Site("ends=35s")
+    assert site.order(f"n1 {order} wait=60s").startswith("failed")
+    site.play("advance 1s", then, "advance 25s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, LATE_ENDINGS[order])
+    assert not site.logged("vm-crashed")
+
+
+@pytest.mark.parametrize("ends_ms", [19_999, 20_000, 20_002, 20_010, 20_040, 20_200])
+def test_a_guest_that_ends_while_its_stop_is_withdrawn_stays_off(ends_ms):
+    site = Site(f"ends={ends_ms}ms")
+    site.play("order n1 stop v2; advance 30s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+def test_a_command_can_allow_more_time(order):
+    site = Site("ends=35s")
+    assert site.order(f"n1 {order} time=40s wait=60s").startswith("ok")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, ENDINGS[order])
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+def test_a_repeated_command_asks_the_guest_again(order):
+    site = Site("boots=25s")
+    site.play("order n1 restart v2 force; advance 2s")
+    assert site.order(f"n1 {order} wait=60s").startswith("failed")
+    assert site.order(f"n1 {order} wait=60s").startswith("ok")
+    assert (site.ends(), site.runs_on("v2")) == (CUT + CLEAN, ENDINGS[order])
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+def test_a_guest_that_waits_for_room_on_its_storage_keeps_its_memory(order):
+    site = Site()
+    hypervisor = site.world.vm_world.nodes[2].hypervisor
+    hypervisor.full = "space"
+    hypervisor.pause_on_io_error(hypervisor.instances["v2"])
+    site.play("advance 200ms")
+    assert re.match(r"failed .* could not be asked .* --force", site.order(f"n1 {order} wait=60s"))
+    hypervisor.full = ""
+    site.play("advance 20s")
+    assert (site.ends(), site.runs_on("v2")) == ([], {2})
+
+
+def test_a_deaf_guest_whose_storage_has_failed_is_relocated_without_force():
+    site = Site("deaf")
+    site.play("fault storage-unmounted n2; advance 16s")
+    assert site.order("n1 move v2 n1 cold wait=60s").startswith("ok")
+    assert site.runs_on("v2") == {1}
+
+
+def test_a_relocation_that_waits_for_its_guest_can_be_forced():
+    site = Site("deaf")
+    site.play("order n1 move v2 n1 cold time=600s; advance 2s")
+    assert "relocate --force" in site.order("n1 stop v2 force")
+    assert site.order("n1 move v2 cold force wait=10s").startswith("ok")
+    assert (site.ends(), site.runs_on("v2")) == (CUT, {1})
+
+
+def test_only_the_report_of_its_source_withdraws_a_relocation():
+    site = Site("deaf")
+    site.play("order n1 move v2 n1 cold; advance 15s; hypervisor n2 stop; advance 15s; hypervisor n2 start; advance 15s")
+    assert not site.logged("vm-not-moved")
+    site.play("advance 10s")
+    assert len(site.logged("vm-not-moved")) == 1
+    assert (site.ends(), site.runs_on("v2")) == ([], {2})
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+def test_under_a_master_that_withdraws_nothing_the_command_stays_in_force(order, monkeypatch):
+    """A master of 0.8.0 does not read that the shutdown was given up."""
+    leaves_nothing_to_do = fulfilment._leaves_nothing_to_do
+    monkeypatch.setattr(
+        fulfilment, "_leaves_nothing_to_do", lambda report, wish: leaves_nothing_to_do(replace(report, unheeded=""), wish)
+    )
+    monkeypatch.setattr(migration, "_withdraw_cold_move", lambda *_: None)
+    site = Site("ends=35s")
+    assert re.match(r"failed .* stays in force", site.order(f"n1 {order} wait=25s"))
+    site.play("advance 20s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, ENDINGS[order])
+
+
+@pytest.mark.parametrize("obstacle", ["nodes=n2", "memory=40G"])
+def test_the_shutdown_of_a_host_asks_a_guest_that_cannot_move_at_once(obstacle):
+    site = Site(options="memory=32G,64G")
+    site.play(f"vm create tied on n2 {obstacle}; advance 2s; host-stops n2; advance 15s")
+    assert [(end.vm, end.how) for end in site.world.vm_world.executions.ends] == [("tied", Ending.CLEAN)]
+    assert site.runs_on("v2") == {1}
+    assert 2 not in site.world.daemons
+
+
+def test_the_shutdown_of_a_host_cuts_the_power_after_the_whole_time():
+    site = Site("deaf")
+    site.play("order n1 maintenance n1; order n1 stop v2 time=600s; advance 30s; host-stops n2; advance 18s")
+    assert site.ends() == []
+    site.play("advance 5s")
+    assert site.ends() == CUT
     assert len(site.logged("vm-power-cut")) == 1
 
 
@@ -102,14 +215,14 @@ def test_a_stop_that_is_called_off_leaves_nothing_behind(rescue):
 def test_a_guest_gets_its_whole_time_after_an_interruption(interruption):
     site = Site("deaf")
     site.play("order n1 stop v2; advance 15s", interruption, "advance 15s")
-    assert site.ends() == []
+    assert not site.logged("vm-not-shut-down")
     site.play("advance 15s")
-    assert site.ends() == CUT
+    assert site.logged("vm-not-shut-down")
 
 
 @pytest.mark.parametrize("fault", ["daemon-kill n2; daemon-start n2", "kill n2", "kill n1"])
 def test_an_answered_stop_outlives_a_fault(fault):
-    site = Site("deaf")
+    site = Site()
     assert site.order("n1 stop v2") == "ok node=2"
     assert all(machine.memory.ledger.wished for machine in site.world.machines.values())
     site.play(fault, "advance 60s")

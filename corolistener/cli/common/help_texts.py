@@ -13,8 +13,8 @@ class Help(NamedTuple):
 
 READS = "This changes nothing, and touches no guest."
 SHUTDOWN = (
-    "The guest's power button is pressed every 10 s. If it still runs after 60 s (vms.shutdown_timeout_s), its power is cut, "
-    "and the exit status is still 0. A paused or sleeping guest is woken first."
+    "The guest's power button is pressed every 10 s. A paused or sleeping guest is woken first. If it still runs after 300 s "
+    "(vms.shutdown_timeout_s) or a longer --timeout, the exit status is 1. Only --force cuts the power."
 )
 
 HELP = {
@@ -30,7 +30,7 @@ HELP = {
     "why": Help(READS, ("why vm web", "why node n2", "why master --at 2h")),
     "incident": Help(READS, ("incident last", "incident list")),
     "vm": Help(
-        "list, show and uri touch no guest. stop, restart and relocate shut a guest down, and cut its power after 60 s. "
+        "list, show and uri touch no guest. stop, restart and relocate shut a guest down, and cut its power only with --force. "
         "migrate keeps it running. Create, edit and delete VMs with virt-install and virsh.",
         ("vm list", "vm migrate web --to n2", "vm stop --help"),
     ),
@@ -43,12 +43,12 @@ HELP = {
         ("vm start web", "vm start web --on n2"),
     ),
     "vm stop": Help(
-        f"{SHUTDOWN} --force cuts the power at once. The VM stays off until it is started again.",
+        f"{SHUTDOWN} The VM stays off until it is started again.",
         ("vm stop web", "vm stop web --cancel"),
     ),
     "vm restart": Help(
-        f"{SHUTDOWN} --force cuts the power at once. The guest then boots with its newest definition.",
-        ("vm restart web",),
+        f"{SHUTDOWN} The guest then boots with its newest definition.",
+        ("vm restart web", "vm restart web --timeout 30min"),
     ),
     "vm migrate": Help(
         "The guest keeps running, and pauses for a moment at the end. If the migration fails, the guest runs on where it is. "

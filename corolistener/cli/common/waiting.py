@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 POLL_S = 0.25
 LIMIT_S = 300.0
+TIMEOUT_MOST_S = 1e6
 EX_NOT_YET = 3
 
 
@@ -47,7 +48,9 @@ class Operation(Protocol):
     def describe_result(self, daemon: Client, node: int) -> str: ...
 
 
-def add_wait_options(parser: argparse.ArgumentParser, *instead: argparse.Action, default_s: float = LIMIT_S) -> None:
+def add_wait_options(
+    parser: argparse.ArgumentParser, *instead: argparse.Action, default_s: float = LIMIT_S, timeout_help: str = ""
+) -> None:
     """Add the options --wait, --no-wait and --timeout.
 
     `instead` lists the arguments that cannot be combined with these options. An example is --dry-run, which has nothing to wait
@@ -59,7 +62,7 @@ def add_wait_options(parser: argparse.ArgumentParser, *instead: argparse.Action,
     at_once = parser.add_argument(
         "--no-wait", dest="wait", action="store_false", help="return as soon as the operation has started"
     )
-    timeout = add_timeout_option(parser, default_s)
+    timeout = add_timeout_option(parser, default_s, timeout_help)
     forbid_combination(parser, at_once, wait, timeout)
     for each in instead:
         forbid_combination(parser, each, wait, at_once, timeout)
@@ -76,15 +79,28 @@ def print_warning(answer: Mapping[str, object]) -> None:
         complain(f"warning: {answer['warning']}")
 
 
-def add_timeout_option(parser: argparse.ArgumentParser, default_s: float = LIMIT_S) -> argparse.Action:
-    """Add the argument --timeout."""
-    words = f"timeout: seconds, or a duration such as 2min (default: {default_s:g})"
-    return parser.add_argument("--timeout", type=_parse_timeout, default=default_s, metavar="S", help=words)
+class StoreTimeout(argparse.Action):
+    """Stores --timeout, and sets `has_timeout`."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: object, option_string: str | None = None
+    ) -> None:
+        namespace.timeout = values
+        namespace.has_timeout = True
+
+
+def add_timeout_option(parser: argparse.ArgumentParser, default_s: float = LIMIT_S, words: str = "") -> argparse.Action:
+    """Add the argument --timeout. `words` replace its usual help."""
+    parser.set_defaults(has_timeout=False)
+    words = words or f"timeout: seconds, or a duration such as 2min (default: {default_s:g})"
+    return parser.add_argument(
+        "--timeout", action=StoreTimeout, type=_parse_timeout, default=default_s, metavar="S", help=words
+    )
 
 
 def _parse_timeout(text: str) -> float:
     value = parse_seconds(text)
-    if not 0 <= value <= 1e6:
+    if not 0 <= value <= TIMEOUT_MOST_S:
         raise argparse.ArgumentTypeError(f"expected seconds, found {text!r}")
     return value
 

@@ -30,6 +30,12 @@ GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 POLICY_KEYS = ("priority", "order", "boot-wait", "together", "apart", "nodes", "prefer", "failback", "manage")
 REREAD_S = 2.0
 """How long `vm set --manage yes` waits for the node to read the changed VM."""
+SHUTDOWN_TIMEOUT_HELP = (
+    "wait this long, and give the guest as long if that is more than vms.shutdown_timeout_s: seconds, or a duration such as "
+    f"20min (default: the guest's time and {waiting.LIMIT_S:g} s)"
+)
+RESULT_S = 30.0
+"""A --timeout that is the guest's time lasts this much longer, so that the command ends with the result."""
 SCORE = 100
 """The score of a preferred node that is given without one."""
 
@@ -51,15 +57,13 @@ def add_arguments(parser: Parser) -> None:
     start.add_argument("--blank-state", action="store_true", help="like --force, and give up its UEFI variables and TPM state")
     waiting.add_overcommit_option(start)
     waiting.add_wait_options(start)
-    stop = _add_vm_subcommand(verbs, "stop", "shut down a VM, by force after vms.shutdown_timeout_s, and keep it stopped")
-    force = stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
-    cancel = stop.add_argument("--cancel", action="store_true", help="call a stop off, so that the VM's power is not cut")
+    stop = _add_vm_subcommand(verbs, "stop", "shut down a VM, and keep it stopped")
+    force = _add_shutdown_options(stop)
+    cancel = stop.add_argument("--cancel", action="store_true", help="call a stop off, so that the guest is not asked again")
     forbid_combination(stop, cancel, force)
-    waiting.add_wait_options(stop)
     restart = _add_vm_subcommand(verbs, "restart", "shut down a VM like stop, and start it again on its node")
-    restart.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    _add_shutdown_options(restart)
     waiting.add_overcommit_option(restart)
-    waiting.add_wait_options(restart)
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
         move = _add_vm_subcommand(verbs, action, text if action == "migrate" else f"{text} start it on another node")
         to = move.add_argument("--to", metavar="NODE", help="target node (default: a preferred one, or the most free memory)")
@@ -69,7 +73,9 @@ def add_arguments(parser: Parser) -> None:
                 "--cancel", action="store_true", help="abort the VM's migration; the VM stays on its node"
             )
             forbid_combination(move, cancel, to, overcommit)
-        waiting.add_wait_options(move)
+            waiting.add_wait_options(move)
+        else:
+            _add_shutdown_options(move)
     _add_policy_options(verbs.add_parser("set", help="change the policy of VMs"))
     _add_vm_subcommand(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
 
@@ -78,6 +84,13 @@ def _add_vm_subcommand(verbs: Any, action: str, text: str) -> argparse.ArgumentP
     parser: argparse.ArgumentParser = verbs.add_parser(action, help=text)
     parser.add_argument("name", metavar="NAME")
     return parser
+
+
+def _add_shutdown_options(parser: argparse.ArgumentParser) -> argparse.Action:
+    """Add the options of a command that shuts a guest down. Return that of --force."""
+    force = parser.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    waiting.add_wait_options(parser, timeout_help=SHUTDOWN_TIMEOUT_HELP)
+    return force
 
 
 def _add_policy_options(parser: argparse.ArgumentParser) -> None:
@@ -214,6 +227,24 @@ def _request_and_wait(args: argparse.Namespace, verb: str, operation: waiting.Op
     return waiting.request_and_wait(args, verb, {"vm": args.name, **wanted}, operation, hint)
 
 
+def _fetch_shutdown_timeout_s(args: argparse.Namespace) -> int:
+    with session.open_reader(args.config) as daemon:
+        return session.fetch_vms(daemon, names=[args.name]).get("shutdown_timeout_s", 0)
+
+
+def _shut_down_and_wait(args: argparse.Namespace, verb: str, operation: waiting.Operation, **wanted: Any) -> int:
+    """Like `_request_and_wait`, for a request that shuts the guest down. The wait covers the guest's time."""
+    if args.force:
+        return _request_and_wait(args, verb, operation, force=True, **wanted)
+    guest_s = _fetch_shutdown_timeout_s(args)
+    if not args.has_timeout:
+        args.timeout += guest_s
+    elif args.timeout >= guest_s:
+        wanted["shutdown_ms"] = round(args.timeout * 1000)
+        args.timeout = min(args.timeout + RESULT_S, waiting.TIMEOUT_MOST_S)
+    return _request_and_wait(args, verb, operation, **wanted)
+
+
 def _run_start(args: argparse.Namespace) -> int:
     found = session.require_vm(args.config, args.name, args.action)
     with session.open_reader(args.config) as daemon:
@@ -221,6 +252,8 @@ def _run_start(args: argparse.Namespace) -> int:
     names = vm_text.node_names(nodes)
     members = {each["id"] for each in nodes if each["member"]}
     absent = {*names, found["node"]} - members  # the VM's node may have been removed from the nodelist
+    if found["ending"] and not args.has_timeout:  # the start waits for a guest that may be shutting down
+        args.timeout += _fetch_shutdown_timeout_s(args)
     starting = progress.Starting(found, names, absent)
     node = {"node": session.resolve_node(args.config, args.on)} if args.on is not None else {}
     overruled = {key: True for key in ("force", "blank_state") if getattr(args, key)}
@@ -230,13 +263,11 @@ def _run_start(args: argparse.Namespace) -> int:
 def _run_stop(args: argparse.Namespace) -> int:
     if args.cancel:
         return _request_and_wait(args, "vm-stop-cancel", progress.CancellingStop(*_fetch_vm_and_names(args)))
-    return _request_and_wait(args, "vm-stop", progress.Stopping(*_fetch_vm_and_names(args)), force=args.force)
+    return _shut_down_and_wait(args, "vm-stop", progress.Stopping(*_fetch_vm_and_names(args)))
 
 
 def _run_restart(args: argparse.Namespace) -> int:
-    return _request_and_wait(
-        args, "vm-restart", progress.Restarting(*_fetch_vm_and_names(args)), force=args.force, overcommit=args.overcommit
-    )
+    return _shut_down_and_wait(args, "vm-restart", progress.Restarting(*_fetch_vm_and_names(args)), overcommit=args.overcommit)
 
 
 def _run_move(args: argparse.Namespace) -> int:
@@ -244,7 +275,9 @@ def _run_move(args: argparse.Namespace) -> int:
         return _request_and_wait(args, "vm-cancel", progress.Cancelling(*_fetch_vm_and_names(args)))
     moving = progress.Moving(*_fetch_vm_and_names(args))
     to = {"to": session.resolve_node(args.config, args.to)} if args.to is not None else {}
-    return _request_and_wait(args, "vm-move", moving, live=args.action == "migrate", overcommit=args.overcommit, **to)
+    if args.action == "relocate":
+        return _shut_down_and_wait(args, "vm-move", moving, live=False, overcommit=args.overcommit, **to)
+    return _request_and_wait(args, "vm-move", moving, live=True, overcommit=args.overcommit, **to)
 
 
 def _run_set(args: argparse.Namespace) -> int:

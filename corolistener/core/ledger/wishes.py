@@ -28,12 +28,12 @@ def wants_instance_ended(s: LedgerScope, row: Placed) -> bool:
     return wish is not None and wish.ends
 
 
-def with_wish(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed:
+def with_wish(s: LedgerScope, row: Placed, goal: Goal, force: bool = False, shutdown_ms: int = 0) -> Placed:
     """Return the row with a new wish in place of any earlier one. The VM counts as running until the wish is fulfilled."""
     report = member_reports.instance_report(s, row.vm.name, row.node)
     seen = row.node in s.group.present and member_reports.is_inventory_complete(s, row.node)
     labelled = seen and (report is None or bool(report.generation))
-    return _with_wish_in_term(replace(row, on=True), Wish(goal, force, labelled), s.replica.version)
+    return _with_wish_in_term(replace(row, on=True), Wish(goal, force, labelled, shutdown_ms), s.replica.version)
 
 
 def without_wish(row: Placed) -> Placed:

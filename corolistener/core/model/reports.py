@@ -96,6 +96,7 @@ class Report:
     - `memory`: what the source of a migration knows about the instance's memory.
     - `brought`: True if the member has brought the instance into the cluster, and would go on with it (safety rule 56).
     - `booting`: True while later VMs wait for the guest (core/vms/boots). 0.7.0 neither sends nor reads it.
+    - `unheeded`: why the member has given up the shutdown for which the VM's row asks. 0.8.0 neither sends nor reads it.
     """
 
     vm: Vm
@@ -116,6 +117,7 @@ class Report:
     memory: SourceMemory = SourceMemory.PENDING
     brought: bool = False
     booting: bool = False
+    unheeded: str = ""
 
 
 @dataclass(frozen=True, slots=True)

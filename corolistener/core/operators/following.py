@@ -61,7 +61,7 @@ def track_moves_and_failures(s: OperatorsScope, each: Followed, row: Placed, sou
         report = (
             member_reports.instance_report(s, name, source) if member_reports.has_seen_current_row(s, name, source) else None
         )
-        why = moves.cancellation_text(row) or (report.stuck if report else "")
+        why = moves.cancellation_text(row) or (report.stuck or report.unheeded if report else "")
         each.moving[name] = row.to, why or each.moving.get(name, (row.to, ""))[1]
         if member_reports.move_would_fail_anywhere(s, row, report):
             each.final.add(name)

@@ -53,6 +53,7 @@ class Followed:
     - `where`, `before`: the node that the grant named, and the VM's row at that time.
     - `was_on`, `ran`: True if the VM may have been running at that time, and if it certainly was.
     - `forced`: True if its node has cut its power since.
+    - `unheeded`: why its node has given the guest's shutdown up, or ''.
     - `stranded`: True if the VM's storage had failed on its node. A move may then include a fence of that node.
     - `moving`: the moves in progress, each with its target and the error that the source has reported.
     - `failures`: for each VM, the reasons of the moves that have failed since the grant.
@@ -72,6 +73,7 @@ class Followed:
     was_on: bool = False
     ran: bool = False
     forced: bool = False
+    unheeded: str = ""
     stranded: bool = False
     moving: dict[VmName, tuple[NodeId, str]] = field(default_factory=dict)
     failures: dict[VmName, list[str]] = field(default_factory=dict)

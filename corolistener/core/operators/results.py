@@ -33,6 +33,7 @@ from corolistener.core.operators.following import (
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import holds, inputs, storage
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.messages import Granted
 from corolistener.core.protocol.requests import (
@@ -78,6 +79,7 @@ def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instan
             continue
         each.forced = each.forced or _has_cut_power(s, each)  # the next daemon of that node does not know it
         node_results.wait_for_new_obstacles(s, each, now)
+        each.unheeded = each.unheeded or _why_shutdown_was_given_up(s, each)
         result = _track_result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.emit(_build_answer(number, followed.pop(number), result))
@@ -129,6 +131,8 @@ def _vm_request_result(
     row = s.replica.ledger.placements.get(request.name)
     if row is None or each.before is None:
         return f"{request.name} is not managed any more"
+    if each.unheeded and _has_instance_outlasted_request(s, row, each.before):
+        return _unheeded_result(s, each, row)
     if isinstance(request, StopRequest):
         return _stop_result(s, row, each.before)
     if isinstance(request, StartRequest) and _is_running_steadily(s, row):
@@ -178,6 +182,51 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     wish = wishes.wish_of(s, row)
     forces = wish is not None and wish.force and _is_running(s, row)
     return forces or (name, each.before.generation) in peer.inventory.forced
+
+
+def _why_shutdown_was_given_up(s: OperatorsScope, each: Followed) -> str:
+    """Return the report of the VM's node that it no longer asks the guest for this request, or ''."""
+    if not isinstance(each.request, StopRequest | RestartRequest | MoveRequest) or each.before is None:
+        return ""
+    name = each.before.vm.name
+    if not is_change_settled(s, each) or not member_reports.has_seen_current_row(s, name, each.before.node):
+        return ""
+    report = member_reports.instance_report(s, name, each.before.node)
+    return "" if report is None else report.unheeded
+
+
+def _has_instance_outlasted_request(s: OperatorsScope, row: Placed, before: Placed) -> bool:
+    return row.on and (row.node, row.generation) == (before.node, before.generation)
+
+
+def _unheeded_result(s: OperatorsScope, each: Followed, row: Placed) -> Result:
+    """Fail a request whose guest has not shut down. Wait for its withdrawal, or the master would refuse the next command.
+
+    A master of 0.8.0 withdraws nothing.
+    """
+    name = row.vm.name
+    if (row.to and not row.live) or wishes.wants_instance_ended(s, row):
+        if s.pace.last_step < each.until:
+            return None
+        destroy = f"`{commands.virsh_command('destroy', name)}` on {presence.node_name(s, row.node)}"
+        return f"{name} is still on: {each.unheeded}; the command stays in force, and {destroy} cuts the power"
+    if isinstance(each.request, StopRequest):
+        failure = f"{name} was not stopped"
+        force = "stop --force"
+        late_end = "it stays off"
+    elif isinstance(each.request, RestartRequest):
+        failure = f"{name} was not restarted"
+        force = "restart --force"
+        late_end = "it boots again"
+    else:
+        failure = f"{name} was not relocated"
+        force = f"relocate --force --to {presence.command_argument(s, each.where)}"
+        late_end = f"it boots again on {presence.node_name(s, row.node)}"
+    remedy = f"`{commands.vm_command(force, name)}` cuts the power"
+    report = member_reports.instance_report(s, name, row.node)
+    if report is not None and report.state is VmState.SUSPENDED:
+        return f"{failure}: {each.unheeded}; {remedy}"
+    return f"{failure}: {each.unheeded}; if it still shuts down, {late_end}; --timeout gives it more time, and {remedy}"
 
 
 def _stop_result(s: OperatorsScope, row: Placed, before: Placed) -> Result:

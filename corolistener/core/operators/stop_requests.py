@@ -9,7 +9,7 @@ The last command wins, also if a daemon restarts or the host dies (safety rule 5
   does neither: the guest is resumed.
 - A stop waits for a job that has paused the guest. It also waits during a panic or a disarm, and while the ledger cannot be
   stored. A disarmed host that shuts down resumes no paused guest.
-- A guest loses its power at once if it has crashed, is paused by an I/O error or in conflict, or may have left the cluster.
+- A stop or restart without `force` fails if the guest has not shut down in its time, or cannot be asked.
 """
 
 from dataclasses import replace
@@ -33,7 +33,7 @@ from corolistener.core.protocol.requests import RestartRequest, StartRequest, St
 def decide_stop(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
     """Return the row that stops the VM."""
     if _may_be_running(s, row):
-        return wishes.with_wish(s, row, Goal.STOP, request.force)
+        return wishes.with_wish(s, row, Goal.STOP, request.force, request.shutdown_ms)
     return replace(wishes.without_wish(row), on=False)
 
 
@@ -79,4 +79,4 @@ def decide_restart(s: OperatorsScope, row: Placed, request: RestartRequest, admi
     if any(not each.vm for each in storage.failures_affecting_vm(s, row.vm, row.node)):
         mend = f"`{commands.vm_command('relocate', name)}` restarts it on another node"
         raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")
-    return wishes.with_wish(s, row, Goal.RESTART, request.force)
+    return wishes.with_wish(s, row, Goal.RESTART, request.force, request.shutdown_ms)

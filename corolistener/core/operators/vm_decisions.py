@@ -38,6 +38,8 @@ def decide_request(s: OperatorsScope, request: VmRequest, by: str, admission: Ad
             row = start_requests.decide_return_to_cluster(s, row, to, admission)
         case MoveRequest(to=to, job=job) if job:
             row, *others = move_requests.follow_user_migration(s, row, to, job, admission)
+        case MoveRequest(live=False):
+            row, *others = _decide_relocation(s, row, request, admission)
         case MoveRequest(to=to, live=live):
             row, *others = _decide_move(s, row, to, live, admission)
         case StopRequest():
@@ -92,6 +94,14 @@ def _decide_forget(s: OperatorsScope, row: Placed, by: str) -> Rows:
             raise Refusal("runs", f"{why}: `{commands.vm_command('set --manage no', row.vm.name)}` lets it go")
     s.out.log(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
     return Rows(forgotten=(row.vm.name,))
+
+
+def _decide_relocation(s: OperatorsScope, row: Placed, request: MoveRequest, admission: Admission) -> tuple[Placed, ...]:
+    """Return the rows of a move that is not live. With `force`, the request may concern a move that waits for its guest."""
+    others: list[Placed] = []
+    if not row.to:
+        row, *others = _decide_move(s, row, request.to, False, admission)
+    return moves.with_relocation(row, request.force, request.shutdown_ms), *others
 
 
 def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:

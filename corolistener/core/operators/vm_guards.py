@@ -20,7 +20,7 @@ from corolistener.core.hold.shown import may_vm_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves, outside
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.operators import ways
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -45,13 +45,25 @@ def find_refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal 
         return None
     if row.frozen and not _is_allowed_while_frozen(s, request, row):
         return Refusal("frozen", ways.describe_frozen_vm(s, row))
-    if row.to and not (isinstance(request, MoveRequest) and request.job and moves.may_user_job_take_over(row, request.to)):
+    if row.to and not _concerns_present_move(request, row):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         if absent := [node for node in row.holders if not presence.is_present(s, node)]:
             why = f"the move waits for {presence.format_node_names(s, absent)}, where no daemon answers"
             return Refusal("moves", f"{name} is on its way {way}, but {why}: see `corolistener status`")
-        return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
+        why = f"{name} is on its way {way}: repeat the command when it has arrived"
+        if not row.live:
+            why += f"; `{commands.vm_command('relocate --force', name)}` does not wait for its guest"
+        return Refusal("moves", why)
     return _refusal_by_outside_mark(s, request, row) or _refusal_by_node_state(s, request, row)
+
+
+def _concerns_present_move(request: VmRequest, row: Placed) -> bool:
+    """Return whether the request is a user's migration that takes the move over, or forces a move that waits for the guest."""
+    if not isinstance(request, MoveRequest):
+        return False
+    if request.job:
+        return moves.may_user_job_take_over(row, request.to)
+    return request.force and not row.live and request.to in (NO_NODE, row.to)
 
 
 def _refusal_by_outside_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:

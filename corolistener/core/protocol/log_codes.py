@@ -143,6 +143,7 @@ class NoteCode(Enum):
     VM_FROZEN = "vm-frozen"
     VM_ROGUE = "vm-rogue"
     VM_FAILED = "vm-failed"
+    VM_NOT_SHUT_DOWN = "vm-not-shut-down"
     VM_POWER_CUT = "vm-power-cut"
     VM_CRASHED = "vm-crashed"
     VM_PAUSED = "vm-paused"

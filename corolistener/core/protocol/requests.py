@@ -49,11 +49,15 @@ class StartRequest:
 
 @dataclass(frozen=True, slots=True)
 class StopRequest:
-    """Shut the VM down and do not start it again. If `force` is True, destroy the instance without a guest shutdown."""
+    """Shut the VM down and do not start it again. If `force` is True, destroy the instance without a guest shutdown.
+
+    `shutdown_ms` is the guest's time, if that is longer than the setting. A master of 0.8.0 ignores it.
+    """
 
     level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     force: bool = False
+    shutdown_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +68,7 @@ class RestartRequest:
     name: VmName
     force: bool = False
     overcommit: bool = False
+    shutdown_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,7 @@ class MoveRequest:
     """Move the VM to node `to`, or by default to the planner's choice. `live` selects live migration.
 
     `job` names a migration that a user has begun. Only libvirt's hook on the target asks for that.
+    `force` and `shutdown_ms` are those of a `StopRequest`, for a move that is not live. A master of 0.8.0 ignores both.
     """
 
     level: ClassVar[int] = OLDEST_MEMBER
@@ -79,6 +85,8 @@ class MoveRequest:
     live: bool = True
     overcommit: bool = False
     job: str = ""
+    force: bool = False
+    shutdown_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

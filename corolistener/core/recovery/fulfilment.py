@@ -1,4 +1,4 @@
-"""The master removes a wish from the ledger when the VM's node has fulfilled it, or is proven off (safety rule 50)."""
+"""The master removes a wish when the VM's node has fulfilled it or given it up, or is proven off (safety rule 50)."""
 
 from dataclasses import replace
 from typing import assert_never
@@ -43,6 +43,8 @@ def _row_after_wish(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]
 
 
 def _leaves_nothing_to_do(report: Report, wish: Wish) -> bool:
+    if wish.ends and report.unheeded:
+        return True
     if wish.ends:
         return report.state is VmState.RUNNING and not wish.applies_to_instance(report.generation, report.ending)
     if report.state is VmState.SUSPENDED:

@@ -72,7 +72,7 @@ def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instan
     source = move_table.source_state(s, row, lost)
     destination = move_table.destination_state(s, row, lost)
     if source is not Source.GONE and not row.live:
-        return _end_cold_move_if_target_lost(s, row, here, lost, now)
+        return _withdraw_cold_move(s, row, here, lost, now)
     if row.asked and here is not None and can_migrate(here) and not here.stuck:
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
@@ -94,13 +94,19 @@ def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instan
     return _record_failed_move(s, row, here, ending, lost, now)
 
 
-def _end_cold_move_if_target_lost(
-    s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant
-) -> Placed | None:
-    """End a move that is not live if its target is lost before the guest has shut down."""
-    if here is None or here.state is None or row.to not in lost:
+def _withdraw_cold_move(s: RecoveryScope, row: Placed, here: Report | None, lost: set[NodeId], now: Instant) -> Placed | None:
+    """End a move that is not live if its source has given the shutdown up, or its target is lost before the guest is down.
+
+    The master has no timer for this: only the source knows whether the guest has had its time.
+    """
+    if here is None or here.state is None:
         return None
-    return _record_failed_move(s, row, here, Ending.AT_SOURCE if here.state is VmState.RUNNING else Ending.BOOT, lost, now)
+    if here.unheeded and member_reports.has_seen_current_row(s, row.vm.name, row.node):
+        return _record_failed_move(s, row, replace(here, stuck=here.unheeded), Ending.AT_SOURCE, lost, now)
+    if row.to not in lost:
+        return None
+    keeps_memory = here.state is VmState.RUNNING or moves.relocation_of(row) is not None
+    return _record_failed_move(s, row, here, Ending.AT_SOURCE if keeps_memory else Ending.BOOT, lost, now)
 
 
 def _restart_if_state_uncopied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:

@@ -78,6 +78,7 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
     answer: Vms = {
         "vms": [_describe_vm(s, rows[name], members, broken.get(name, ()), known) for name in page],
         "more": page[-1] if 0 < len(page) < len(chosen) else None,
+        "shutdown_timeout_s": s.config.vms.shutdown_ms // 1000,
         "states": {},
         "owed": {},
         "misplaced": len(broken),

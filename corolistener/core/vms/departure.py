@@ -6,7 +6,7 @@ guests down, and the source of a migration stays until the ledger records its en
 SIGTERM makes a node leave, unless its daemon is only being restarted:
 
 1. It requests maintenance for itself, which ends with its next daemon.
-2. It migrates its VMs, or shuts them down, as `on_shutdown` says.
+2. It migrates its VMs, or shuts them down, as `on_shutdown` says. A VM that cannot migrate waits for no other.
 3. After `shutdown_timeout_s`, it suspends the VMs that still run, and frees their image locks (safety rule 8).
 4. It announces that it leaves, and that its watchdog is off. If the others need its vote, it hands that back (safety rule 42).
 5. When the announcement is committed, it disarms the watchdog, and sends its farewell.
@@ -188,7 +188,7 @@ def is_migration_time_over(s: VmsScope, now: Instant) -> bool:
 
 
 def must_shut_down_vms(s: VmsScope, now: Instant) -> bool:
-    """Return True if this leaving node must shut down its VMs: the settings require that, or the VMs cannot move in time."""
+    """Return True if this leaving node must shut down all its VMs: the settings require that, or they cannot move in time."""
     how = s.config.vms.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
         return False
@@ -196,15 +196,17 @@ def must_shut_down_vms(s: VmsScope, now: Instant) -> bool:
 
 
 def has_no_move_target(s: VmsScope) -> bool:
-    """Return True if waiting for VMs to move is useless, because all other members are leaving or in maintenance.
+    """Return True if waiting for VMs to move is useless, because all other members are leaving or in maintenance."""
+    ledger = s.replica.ledger
+    return s.me in ledger.maintenance and not possible_targets(s) and not any(row.to for row in ledger.placements_on(s.me))
 
-    A node that is rebooting counts as a target.
-    """
+
+def possible_targets(s: VmsScope) -> set[NodeId]:
+    """Return the hosts that are not in maintenance. A node that is rebooting counts too."""
     since = (s.departure.emptying or 0) - REBOOT_MS
     rebooting = (node for node, at in s.group.rebooting.items() if at > since)
     hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None)
-    able = any(_is_open_for_vms(s, node) for node in (*hosts, *rebooting))
-    return s.me in s.replica.ledger.maintenance and not able and not any(row.to for row in s.replica.ledger.placements_on(s.me))
+    return {node for node in (*hosts, *rebooting) if _is_open_for_vms(s, node)}
 
 
 def _is_open_for_vms(s: VmsScope, node: NodeId) -> bool:

@@ -125,6 +125,9 @@ class Leaving:
     """True if the daemon exits and leaves its VMs to the keeper, because too few daemons work to move them."""
     halting: bool = False
     """True if the host is shut down while this node has stood down. Its guests cannot move, and must not lose their power."""
+    unplaced_since: dict[VmName, Instant] = field(default_factory=dict)
+    """The VMs that cannot migrate away from this leaving node, each with the time since when that is so."""
+    planned: Memo = field(default_factory=Memo)
 
     def must_shut_down_guest(self, instance: Instance) -> bool:
         """Return whether this guest must be shut down for that reason. That needs no lease."""

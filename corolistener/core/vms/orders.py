@@ -11,8 +11,9 @@ replaces the previous one. The command is answered, and the node acts, only afte
 """
 
 from corolistener.core.ledger import wishes
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import Placed, Relocation
 from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.vms import written
 from corolistener.core.vms.instance import Instance
@@ -26,6 +27,14 @@ def wish_to_fulfil(s: VmsScope, row: Placed | None) -> Wish | None:
     return wishes.wish_of(s, row)
 
 
+def order_to_end_instance(s: VmsScope, row: Placed | None) -> Wish | Relocation | None:
+    """Return the operator's stop, restart or relocation for which this node must end its instance."""
+    if row is None or row.node != s.me:
+        return None
+    wish = wishes.wish_of(s, row)
+    return wish if wish is not None and wish.ends else moves.relocation_of(row)
+
+
 def apply_committed_wish(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let a committed wish replace what the VM's user has done before it."""
     wish = wishes.wish_of(s, row)
@@ -34,5 +43,7 @@ def apply_committed_wish(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.ended and not written.has_current_saved_memory(s.instances, row, s.me):
         instance.ended = False
         s.instances.turn += 1
+        if wish.goal is Goal.STOP:  # the master may be dropping the wish just now, and the VM must stay off then too
+            s.instances.stopped_in[row.vm.name] = row.vm.uuid, row.generation
     if wish.goal is Goal.RUN and instance.pause.cause in (Pause.USER, Pause.ASLEEP) and not instance.pause.woken:
         s.instances.request_wakeup(row)

@@ -247,10 +247,11 @@ class Operators:
 
     @verb("vm-stop")
     async def _handle_vm_stop(self, request: Request) -> Accepted:
-        """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
-        return await self.submit_to_master(
-            request, StopRequest(requests.parse_vm_name(request.args), parse_bool(request.args, "force", False))
-        )
+        """Shut `vm` down. Optional: `wait_ms`, `shutdown_ms`: more time for the guest than `vms.shutdown_timeout_s`, and
+        `force`: true to cut its power at once. Without that, the stop fails if the guest has not shut down in its time."""
+        args = request.args
+        force = parse_bool(args, "force", False)
+        return await self.submit_to_master(request, StopRequest(requests.parse_vm_name(args), force, _parse_shutdown_ms(args)))
 
     @verb("vm-stop-cancel")
     async def _handle_vm_stop_cancel(self, request: Request) -> Accepted:
@@ -259,20 +260,30 @@ class Operators:
 
     @verb("vm-restart")
     async def _handle_vm_restart(self, request: Request) -> Accepted:
-        """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `force`, `overcommit`."""
+        """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `shutdown_ms`, `force`,
+        `overcommit`."""
         args = request.args
         force = parse_bool(args, "force", False)
+        overcommit = parse_bool(args, "overcommit", False)
         return await self.submit_to_master(
-            request, RestartRequest(requests.parse_vm_name(args), force, parse_bool(args, "overcommit", False))
+            request, RestartRequest(requests.parse_vm_name(args), force, overcommit, _parse_shutdown_ms(args))
         )
 
     @verb("vm-move")
     async def _handle_vm_move(self, request: Request) -> Accepted:
-        """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
+        """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there.
+        Only then may it have the `shutdown_ms` and `force` of `vm-stop`."""
         args = request.args
         to, live = parse_node_id(args, "to", optional=True), parse_bool(args, "live", True)
+        overcommit = parse_bool(args, "overcommit", False)
+        force = parse_bool(args, "force", False)
+        shutdown_ms = _parse_shutdown_ms(args)
+        if live and (force or shutdown_ms):
+            raise RequestRefused(
+                "bad-request", "force and shutdown_ms need live: false, because a live migration stops no guest"
+            )
         return await self.submit_to_master(
-            request, MoveRequest(requests.parse_vm_name(args), to, live, parse_bool(args, "overcommit", False))
+            request, MoveRequest(requests.parse_vm_name(args), to, live, overcommit, force=force, shutdown_ms=shutdown_ms)
         )
 
     @verb("vm-cancel")
@@ -534,6 +545,10 @@ class Operators:
         fields: Frame = dict(answer.fields)
         fields["code"] = fields.pop("stage")
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
+
+
+def _parse_shutdown_ms(args: Frame) -> int:
+    return requests.parse_whole_number(args, "shutdown_ms", WAIT_MOST_MS, 0)
 
 
 async def _keep_reporting_waiting(progress: Progress) -> None:

@@ -13,7 +13,7 @@ from corolistener.sim.world.world import World
 
 BOOTS_MS = (0, 0, 300, 1500, 3000, 8000, 15_000, 30_000)
 DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
-STOP_MS = 330_000
+STOP_MS = 810_000
 """When systemd kills a daemon that stops: sooner than by TimeoutStopSec of conf/corolistener.service."""
 MIRRORED_STOP_MS = 1_590_000
 OFF_MS, REBOOT_MS = 500, 5000

@@ -22,6 +22,7 @@ class Users:
     - `shut_down`: the VMs that were shut down by a user or named in a stop request. A VM is removed once the cluster has had
       time to notice its restart.
     - `ordered_down`: the VMs in `shut_down` that were named in a stop request.
+    - `forced`: the instances whose power an operator has ordered to cut.
     - `began`: the node and time of each VM's manual start since its last shutdown.
     - `doubled`: the VMs of which a user started a second instance. A VM is removed once only one instance is left.
     - `sent_out`: the VMs that a user has begun to migrate out of the cluster.
@@ -43,6 +44,7 @@ class Users:
     wanted: dict[VmName, bool] = field(default_factory=dict)
     shut_down: set[VmName] = field(default_factory=set)
     ordered_down: set[VmName] = field(default_factory=set)
+    forced: set[Instance] = field(default_factory=set)
     began: dict[VmName, tuple[NodeId, int]] = field(default_factory=dict)
     doubled: set[VmName] = field(default_factory=set)
     sent_out: set[VmName] = field(default_factory=set)

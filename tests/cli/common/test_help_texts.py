@@ -46,7 +46,7 @@ def test_the_parser_accepts_the_example(example):
 @pytest.mark.parametrize("command", ["vm stop", "vm restart", "vm relocate"])
 def test_the_help_names_the_power_cut_with_the_default_timeout(command):
     text = " ".join(parser_of(command).format_help().split())
-    assert f"after {VmConfig().shutdown_ms // 1000} s (vms.shutdown_timeout_s), its power is cut" in text
+    assert f"after {VmConfig().shutdown_ms // 1000} s (vms.shutdown_timeout_s) or a longer --timeout" in text
 
 
 @pytest.mark.parametrize("verb", verbs.LISTED)

@@ -108,7 +108,7 @@ def close_report(page: Cockpit, tone: str, *parts: str) -> None:
 def use_the_buttons_of_a_vm(page: Cockpit, rack: Cluster, first: Host, second: Host) -> None:
     page.in_page(RECORD)
     page.press(button("stop", "web"), clicks=2)
-    page.shows("Stop web?", "its power is cut", within="dialog[open]")
+    page.shows("Stop web?", "Its power is not cut", within="dialog[open]")
     page.press("#cancel")
     assert page.in_page("commands") == []
 

@@ -6,6 +6,7 @@ With `on_shutdown = "stop"`, VMs fail over only if their host is done before the
 
 import re
 import shlex
+from pathlib import Path
 
 from lab import guest, manual
 from lab.rack.computer import Computer
@@ -22,26 +23,31 @@ NEEDLESS = re.compile(r"\]: (vm-moves|vm-placed|vm-suspended|vm-power-cut|vm-fai
 OFF = bytes.fromhex("ba0406")
 """The first instruction with which the lab's guest turns itself off."""
 LINGER = bytes.fromhex(
-    "b91400"  #            mov cx, 20
     "fb f4 fa"  #          wait: sti; hlt; cli
     "30c0 e670 e471"  #    al: the RTC's seconds. Its interrupts are no clock, because QEMU catches up on missed ones
     "38d8 74f3"  #         cmp al, bl; je wait
     "88c3 e2ef"  #         mov bl, al; loop wait
 )
+"""Waits for as many seconds as the register cx says."""
 
 
-def slow_guest() -> bytes:
-    """Return the image of the lab's guest, changed so that its shutdown takes 20 s."""
+def slow_guest(shutdown_s: int) -> bytes:
+    """Return the image of the lab's guest, changed so that its shutdown takes this long."""
+    load_cx = b"\xb9" + shutdown_s.to_bytes(2, "little")
     place = guest.CODE.index(OFF)
     call = b"\xe8" + (len(guest.CODE) - place - len(OFF)).to_bytes(2, "little")
-    code = guest.CODE.replace(OFF, call) + LINGER + OFF + b"\xc3"
+    code = guest.CODE.replace(OFF, call) + load_cx + LINGER + OFF + b"\xc3"
     return code + guest.image()[len(code) :]
 
 
 class SlowGuestRecipe(Recipe):
+    def __init__(self, package: Path, shutdown_s: int = 20) -> None:
+        super().__init__(package)
+        self._shutdown_s = shutdown_s
+
     def _furnish(self) -> None:
         super()._furnish()
-        (self.lab.directory / "guest.img").write_bytes(slow_guest())
+        (self.lab.directory / "guest.img").write_bytes(slow_guest(self._shutdown_s))
 
 
 def add_vms(rack: Recipe) -> None:
@@ -62,7 +68,7 @@ def running_vms(rack: Recipe) -> dict[str, str]:
 
 def append(computer: Computer, files: dict[str, str], words: dict[str, str]) -> None:
     for path, text in files.items():
-        computer.sh(f"printf %s {shlex.quote(translated(text, words))} >>{path}")
+        computer.sh(f"mkdir -p {Path(path).parent}; printf %s {shlex.quote(translated(text, words))} >>{path}")
 
 
 def set_readings(nas: Computer, status: str, runtime_s: int) -> None:
@@ -72,15 +78,18 @@ def set_readings(nas: Computer, status: str, runtime_s: int) -> None:
 def set_up_nut(rack: Recipe) -> None:
     nas = rack.storage.server
     words = {"192.0.2.10": nas.address(), "usbhid-ups": "dummy-ups", "auto": f"{READINGS}\nmode = dummy-loop"}
+    words["420"] = "180"  # FINALDELAY: these guests need only 20 s
     on_nas, on_hosts = manual.files("operations", HEADING)
-    start_server, *start_client, check = manual.steps("operations", HEADING)
+    reload, start_server, *start_client, check = manual.steps("operations", HEADING)
     set_readings(nas, "OL", 1800)
     append(nas, on_nas, words)
     for node in rack.nodes:
         append(node, on_hosts, words)
     append(rack.nodes[1], {"/etc/nut/upsmon.conf": LATE_HOST}, words)
     with Typist(rack.nodes, words) as typist:
+        typist.type(reload, on=nas)
         typist.type(start_server, on=nas)
+        assert nas.sh("systemctl show --value -p TimeoutStopUSec nut-monitor") == "8min"
         for node in rack.nodes:
             for step in start_client:
                 typist.type(step, on=node)

@@ -53,6 +53,15 @@ def test_stops_are_gentle_and_honest():
         n1.cli("vm", "start", "web")
         assert executes(made, "web")
         guest_does(n3, "web", DEAF)
-        assert "web is off; its power was cut" in n1.cli("vm", "stop", "web", timeout=120).stdout
-        assert noted(n3, "vm-power-cut")
-        wait_for(lambda: "within 10 s" in n3.cli("events", "--vm", "web").stdout, "the history has the cut")
+        failed = n1.cli("vm", "stop", "web", timeout=120, check=False)
+        assert failed.returncode == 1
+        assert "within 10 s" in failed.stderr
+        assert "`corolistener vm stop --force web`" in failed.stderr
+        failed = n1.cli("vm", "relocate", "web", "--to", "n1", "--timeout", "12", timeout=120, check=False)
+        assert failed.returncode == 1
+        assert "within 12 s" in failed.stderr
+        assert executes(made, "web")
+        wait_for(lambda: "within 10 s" in n3.cli("events", "--vm", "web").stdout, "the history has the failed stop")
+        remedy = failed.stderr.split("`")[1].split()[1:]
+        assert n1.cli(*remedy, timeout=120).stdout.endswith("web runs on n1\n")
+        assert not noted(n3, "vm-power-cut")

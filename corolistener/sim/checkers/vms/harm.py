@@ -225,6 +225,8 @@ class HarmChecker(VmRule):
             return None
         self._update_records()
         if not self._may_lose_memory(node, instance):
+            if self._is_only_asked_to_shut_down(node, instance):
+                return f"node {node} cuts the power of {name}, whose guest was only asked to shut down"
             return f"node {node} destroys {name}, {NO_HEIR}"
         self.forfeit.add(instance)
         return None
@@ -262,15 +264,22 @@ class HarmChecker(VmRule):
     def _has_cause_outside_cluster(self, node: NodeId, instance: Instance) -> bool:
         """Return whether a user, an operator or a failure of the guest or the node is the cause."""
         users, name = self.vm_world.users, instance.vm.name
+        stopped = not users.wanted.get(name) or name in users.shut_down
+        protected = self._is_only_asked_to_shut_down(node, instance)
         return (
-            Allowance.USERS_CAUSE.covers(not users.wanted.get(name) or name in users.shut_down | users.doubled)
+            Allowance.USERS_CAUSE.covers((stopped and not protected) or name in users.doubled or instance in users.forced)
             or Allowance.GUEST_FAILED.covers(instance.pause is Pause.PANICKED)
-            or Allowance.GUEST_FAILED.covers(instance.ending and node not in self.sides.deserted)
+            or Allowance.GUEST_FAILED.covers(instance.ending and not protected and node not in self.sides.deserted)
             or Allowance.NAMED_MAY_HAVE_RUN.covers(self.world.named and not instance.running)
             or Allowance.NODE_FAILED.covers(_happened_since(self.failed, node, self._stopped_at(node, instance) - SLACK_MS))
             or Allowance.MADE_TO_LEAVE.covers(self._was_forced_to_leave(node))
             or self._may_have_moved(node, instance)
         )
+
+    def _is_only_asked_to_shut_down(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether a running guest was asked to shut down, on a node that stays. No time then justifies a cut."""
+        daemon = self.daemons.get(node)
+        return instance.running and instance.ending and not (daemon is not None and daemon.asked)
 
     def _may_have_moved(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM's migration is not over, and its target cannot have said that the VM never ran there."""
