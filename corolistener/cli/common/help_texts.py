@@ -141,7 +141,7 @@ HELP = {
         "No guest is stopped. With --vms, running guests whose disks are on the shared storage or on mirrors become protected.",
         (
             "init --yes --name vms --vms qemu:///system --shared-storage /srv/vms --softdog",
-            "init --yes --name vms --vms qemu:///system --mirror vg0 --softdog",
+            "init --yes --name vms --vms qemu:///system --mirror vg0 --mirror-network 10.0.0.0/24 --softdog",
         ),
     ),
     "join": Help(
