@@ -243,7 +243,8 @@ def _match_iptables_option(option: str, value: str, bridge: str) -> bool | None:
             return True if value in ("comment", "conntrack", "state", "physdev") else None
         case "--comment" | "--physdev-is-bridged":
             return True
-    return None
+        case _:
+            return None
 
 
 # nftables
@@ -315,4 +316,5 @@ def _match_nftables(condition: dict[str, Any], bridge: str) -> bool | None:
             return "ipv4" in values
         case {"meta": {"key": "l4proto"}} | {"payload": {"protocol": "ip", "field": "protocol"}}:
             return _match_protocol(values)
-    return None
+        case _:
+            return None
