@@ -35,7 +35,7 @@ KINDS = {
         WARNING,
         "lacks a disk",
         meaning="A member lacks the image, pool or volume of a VM.",
-        remedy="Provide it, or exclude the node with `vm set --nodes`.",
+        remedy="Provide it, correct the definition with `virsh edit`, or exclude the node with `vm set --nodes`.",
     ),
     findings.HOOK: Kind(
         WARNING,

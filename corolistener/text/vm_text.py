@@ -186,6 +186,8 @@ def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     for trouble in vm["troubles"]:
         end = ", given up" if trouble["given_up"] else ""
         yield f"{node_name(names, trouble['node'])}: {trouble['why'] or 'it does not stay running'}{end}"
+    if not vm["advice"] and any(commands.MISSING_DISK.search(each["why"]) for each in vm["troubles"]):
+        yield commands.advice_for_missing_disk(vm["name"], node_name(names, vm["node"]))
     if vm["tried"]:
         yield "failed to run on " + ", ".join(node_name(names, node) for node in vm["tried"])
     for instance in vm["instances"]:

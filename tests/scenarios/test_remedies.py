@@ -41,10 +41,12 @@ def test_a_vm_whose_local_disk_is_gone_runs_after_the_advised_start():
     failed = operator.type("vm start db")
     assert failed.status == 1
     for text in (failed.text, operator.type("status").text):
-        assert f"it needs its local disk {DISK} on n2: restore there what is missing" in text
+        assert (
+            f"it needs its local disk {DISK} on n2: if the disk is missing, correct the definition with `virsh edit db`" in text
+        )
         assert "bring n2 back" not in text
     room.teller.play(["works n2 vm-start-fails"])
-    assert [each.command for each in remedies.advice_in(failed.text)] == ["vm start db", "vm start --force --on NODE db"]
+    assert [each.command for each in remedies.advice_in(failed.text)] == ["vm start db"]
     assert operator.type("vm start db").status == 0
     assert room.world.vm_world.executions.now["db"]
 

@@ -112,7 +112,7 @@ def _check_migration_encryption(settings: Settings) -> Iterator[Said]:
     missing = [name for name in CERTIFICATES if not Path(directory, name).is_file()]
     if missing:
         text = f"{', '.join(missing)} missing: live migrations will be refused, because memory must be encrypted (migrate_tls)"
-        mend = "make certificates (`corolistener config keygen --tls`), or write migrate_tls = false in [vms]"
+        mend = "`corolistener config keygen --tls` makes them"
         yield WARNING, "migration", f"{text}; {mend}", directory
     else:
         yield OK, "migration", f"the certificates of QEMU are in {directory}", ""

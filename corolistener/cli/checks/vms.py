@@ -13,7 +13,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.cli.checks.patience import local_timeout_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
-from corolistener.effects.vm.settings import QEMU, has_libvirt, hypervisor_kind_of
+from corolistener.effects.vm.settings import QEMU, describe_missing_libvirt, has_libvirt, hypervisor_kind_of
 from corolistener.host import kernel, systemd
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.other_managers import find_rivals
@@ -64,7 +64,7 @@ def build_checks(found: Found) -> list[Check]:
 def _check_libvirt_connection(found: Found) -> Iterator[Finding]:
     """Connect to libvirt in a separate process, because a libvirtd that hangs must not block the check."""
     if not has_libvirt():
-        yield Finding(ERROR, "vms", "libvirt's Python library is missing: install libvirt, and corolistener with [vms]")
+        yield Finding(ERROR, "vms", describe_missing_libvirt())
         return
     uri = str(found.settings.vms.uri)
     words = [sys.executable, "-c", CONNECT, uri]

@@ -2,7 +2,7 @@
 
 import shutil
 
-PACKAGES = {"psycopg2": "python3-psycopg2", "libvirt": "python3-libvirt"}
+PACKAGES = {"psycopg2": "python3-psycopg2"}
 """The modules that the Debian package only recommends."""
 RPM_NAMES = {"fence-agents": "fence-agents-all", "postgresql": "postgresql-server"}
 
@@ -10,6 +10,10 @@ RPM_NAMES = {"fence-agents": "fence-agents-all", "postgresql": "postgresql-serve
 def describe_missing(error: ModuleNotFoundError) -> str:
     """Return one line with the module and the remedy."""
     module = (error.name or "").partition(".")[0]
+    if module == "libvirt":
+        from corolistener.effects.vm.settings import describe_missing_libvirt
+
+        return describe_missing_libvirt()
     if module in PACKAGES:
         return f"the Python module {module} is missing: apt-get install {PACKAGES[module]}"
     return f"the Python module {error.name} is missing: install corolistener again, with its dependencies"

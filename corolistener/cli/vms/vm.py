@@ -202,9 +202,13 @@ def _run_show(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(found, indent=2))
     else:
+        from corolistener.cli.common import stale_snapshots  # it imports the schema of the settings
+
         with session.open_reader(args.config) as daemon:
-            waits = [("waits", line) for line in render.wait_lines(daemon.status())]
-        print_lines(vm_text.format_labelled_lines([*vm_text.labelled_facts(found, names), *waits]))
+            status = daemon.status()
+        waits = [("waits", line) for line in render.wait_lines(status)]
+        stale = [("snapshot", line) for line in stale_snapshots.describe_for_vm(args.config, status, args.name, found["node"])]
+        print_lines(vm_text.format_labelled_lines([*vm_text.labelled_facts(found, names), *stale, *waits]))
     return 0
 
 

@@ -350,6 +350,8 @@ def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
         if inputs.choose_nodes(s, [row], (*row.tried, row.node)).owed:
             tried = ", ".join(presence.node_name(s, node) for node in row.tried)
             advice = holds.advice_for_tied_vm(row.vm, where, is_up=True)
+            if not advice and commands.MISSING_DISK.search(trouble.why):
+                advice = commands.advice_for_missing_disk(row.vm.name, where)
             more = (tried and f"failed to run on {tried}", advice, "the cluster will retry")
             why = f"{trouble.name} does not run: {where}: {trouble.why or 'it does not stay running'}, given up"
             return "; ".join(filter(None, (why, *more)))

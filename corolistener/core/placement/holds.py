@@ -28,6 +28,10 @@ def advice_for_tied_vm(vm: Vm, node: str, is_up: bool = False) -> str:
         return f"only {node} has {saved}: there, `{use}` continues with it; {force} discards it and boots the VM"
     if not (data := needs.ties_of(vm)):
         return ""
+    if is_up and needs.ties_of(vm, needs.LOCAL_DISK):  # a forced start would miss the disk on every other node too
+        edit = commands.advice_for_missing_disk(vm.name, node)
+        start = f"`{commands.vm_command('start', vm.name)}` starts it"
+        return f"it needs {need_texts.join_needs(data)} on {node}: {edit}; then {start}"
     if is_up:
         start = f"restore there what is missing, and `{commands.vm_command('start', vm.name)}` starts it on {node}"
         return f"it needs {need_texts.join_needs(data)} on {node}: {start}; {_forced_start_advice(vm, ' --on NODE')}"

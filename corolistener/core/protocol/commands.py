@@ -1,7 +1,11 @@
 """Builds the shell commands that messages suggest to operators."""
 
+import re
 import shlex
 from collections.abc import Mapping
+
+MISSING_DISK = re.compile("Cannot access (storage|backing) file.*No such file|Storage (volume|pool) not found")
+"""Matches libvirt's errors for a start whose definition names a disk that does not exist."""
 
 
 def vm_command(words: str, name: str) -> str:
@@ -18,6 +22,11 @@ def vm_events_command(name: str) -> str:
 def virsh_command(words: str, name: str, more: str = "") -> str:
     """Return `virsh WORDS NAME MORE`, quoted for a shell, with the options before the name."""
     return f"virsh {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}{' ' if more else ''}{more}"
+
+
+def advice_for_missing_disk(name: str, node: str) -> str:
+    """Return the remedy if a VM's definition names a missing disk. `node` is the name of the VM's node."""
+    return f"if the disk is missing, correct the definition with `{virsh_command('edit', name)}` on {node}, or restore the disk"
 
 
 def config_push_command(path: str) -> str:

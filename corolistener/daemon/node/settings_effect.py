@@ -17,7 +17,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.ring.membership import Timers
 from corolistener.effects.peer.pull import Pull, query_other_nodes
-from corolistener.effects.vm.settings import has_libvirt
+from corolistener.effects.vm.settings import describe_missing_libvirt, has_libvirt
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 from corolistener.host.corosync_conf import Versions
@@ -69,7 +69,7 @@ class SettingsEffect:
             if why := trust.why_not_executable(program):
                 raise ConfigError(program, 0, why)
         if fresh.vms.uri and not has_libvirt():
-            raise ConfigError(*fresh.file_and_line_of("vms.uri"), "vms.uri needs libvirt's Python library, which is missing")
+            raise ConfigError(*fresh.file_and_line_of("vms.uri"), f"vms.uri is set, and {describe_missing_libvirt()}")
         if fresh.fencing != present.fencing:
             fresh.derive_timing(*self._timers())
         if not os.access(self.store.path.parent, os.W_OK) and self.store.path.parent.exists():

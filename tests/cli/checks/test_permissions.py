@@ -94,7 +94,7 @@ def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyP
     [(level, text)] = migration(WITH_VMS)
     assert level == "warning"
     assert text.startswith("ca-cert.pem, server-cert.pem, server-key.pem, client-cert.pem, client-key.pem missing")
-    assert "migrate_tls = false in [vms]" in text
+    assert "`corolistener config keygen --tls` makes them" in text
     pki.mkdir()
     for name in permissions.CERTIFICATES:
         (pki / name).touch()

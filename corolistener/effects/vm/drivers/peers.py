@@ -40,13 +40,17 @@ def query_vm_security_labels(uri: str) -> Answer:
     return _connect_and_ask(uri, _read_security_labels)
 
 
-def _connect_and_ask(uri: str, question: Callable[[Connection], Answer]) -> Answer:
-    """Connect as libvirtd does for a migration: with the credentials in auth.conf, and without a prompt."""
+def connect(uri: str) -> Connection:
+    """Connect as libvirtd does for a migration: with the credentials in auth.conf, and no prompt. Raises libvirtError."""
     libvirt.registerErrorHandler(lambda *_: None, None)
     if urlsplit(uri).scheme.endswith("+ssh"):
         uri += "&no_tty=1" if "?" in uri else "?no_tty=1"
+    return libvirt.openAuth(uri, [CREDENTIALS, lambda *_: -1, None])
+
+
+def _connect_and_ask(uri: str, question: Callable[[Connection], Answer]) -> Answer:
     try:
-        with contextlib.closing(libvirt.openAuth(uri, [CREDENTIALS, lambda *_: -1, None])) as connection:
+        with contextlib.closing(connect(uri)) as connection:
             return question(connection)
     except libvirt.libvirtError as error:
         return Answer(libvirt_error_message(error), closed=error.get_int1() == errno.ECONNREFUSED)

@@ -70,13 +70,13 @@ def test_memory_goes_encrypted_or_not_at_all(pair: tuple[Qemu, Qemu], cluster: C
             outcome = await moved(one, two, "plain")
             print(outcome.why)
             assert outcome.result is Result.FAILED
-            assert outcome.why.endswith("or write migrate_tls = false in [vms]")
+            assert "`corolistener config keygen --tls` on both nodes" in outcome.why
             for node in cluster.nodes:
                 node.path(PKI).mkdir(parents=True)
             outcome = await moved(one, two, "half")
             print(outcome.why)
             assert outcome.result is Result.FAILED
-            assert outcome.why.endswith("or write migrate_tls = false in [vms]")
+            assert "`corolistener config keygen --tls` on both nodes" in outcome.why
             await asyncio.to_thread(certify, cluster.nodes, tmp_path)
             outcome = await moved(one, two, "whole")
             assert outcome.result is Result.DONE, outcome.why
