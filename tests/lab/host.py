@@ -166,6 +166,13 @@ class Host(Machine):
             self.path(f"/etc/{name}").parent.mkdir(parents=True, exist_ok=True)
             self.path(f"/etc/{name}").write_text(text)
 
+    def change_release(self, root: Path) -> None:
+        """Put another release of Debian beneath the files that the host has written. The host must be off."""
+        self._lower = f"{root.with_name(self._layer)}/files:{root}"
+        for outdated in ("disk/var/lib/dpkg", "disk/var/cache", "work/work"):
+            shutil.rmtree(self.directory / outdated, ignore_errors=True)
+        (self.directory / "disk/etc/ld.so.cache").unlink(missing_ok=True)
+
     def path(self, inside: str | Path) -> Path:
         """Return the path outside of a file on the host. While the host is off, only files that were written on it exist.
 

@@ -109,6 +109,55 @@ def change_the_address(site: Site) -> None:
     migrate("web", second, site.witness)
 
 
+def shut_down(host: Host) -> None:
+    host.run(["systemctl", "poweroff"], check=False)
+    until(lambda: not host.on, "the host has shut down")
+
+
+def renumber_both_hosts(site: Site) -> None:
+    first, second = site.hosts
+    stop, edit, renew = manual.commands("operations", "Give both hosts new addresses")
+    numbers = (NEW_NUMBER + 1, NEW_NUMBER + 2)
+    site.typist.words.update({f"198.51.100.{place}": f"{NETWORK}.{each}" for place, each in enumerate(numbers, 1)})
+    for host in (second, first):
+        site.typist.type(stop, on=host)
+        site.typist.type(edit, on=host)
+    site.typist.words.clear()
+    for host, number in zip(site.hosts, numbers, strict=True):
+        shut_down(host)
+        site.rack.unplug(host)
+        host.number = number
+    for host in site.hosts:
+        host.power_on()
+    site.whole()
+    refusal = site.typist.type("corolistener vm migrate web", code=1)
+    assert f"`{renew}`" in refusal
+    assert "migrate_tls" not in refusal
+    for host in site.hosts:
+        site.typist.type(renew, on=host)
+    for host in site.hosts:
+        checked(host)
+        assert "corosync.conf" not in site.typist.type("corolistener status", on=host)
+    site.typist.type("corolistener vm migrate web")
+
+
+def leave_with_both_hosts_in_use(site: Site) -> None:
+    """web ends up on n1, and db on n2."""
+    first, second = site.hosts
+    end, look, *keep = manual.steps("operations", "Undo init")
+    if site.witness.running_on("web") != [first.name]:
+        migrate("web", first, site.witness)
+    start_vm(site.rack, second, "db")
+    starts = site.witness.starts("web"), site.witness.starts("db")
+    for step in (*keep, end, look):
+        site.typist.type(step)
+    assert (site.witness.starts("web"), site.witness.starts("db")) == starts
+    assert [site.typist.type("virsh list --all --name", on=host).split() for host in site.hosts] == [["web"], ["db"]]
+    shut_down(second)
+    second.power_on()
+    until(lambda: site.witness.running_on("db") == [second.name], "libvirt starts db at the boot")
+
+
 def confirm_a_death_and_replace_the_node(site: Site) -> None:
     first, second = site.hosts
     listing, confirm = manual.steps("troubleshooting", "A lost node is not proven off")
@@ -167,7 +216,8 @@ def take_the_cluster_apart(site: Site) -> None:
     assert first.path(AUTHKEY).read_bytes() != key
     site.typist.type(leave)
     assert len(status(first)["nodes"]) == 1
-    site.typist.play("operations", "Undo init")
+    for step in manual.steps("operations", "Undo init")[:2]:
+        site.typist.type(step)
     assert site.witness.running_on("web") == [first.name]
 
 
@@ -195,3 +245,9 @@ def test_a_pair_grows_shrinks_and_ends(rack: Cluster, package: Path) -> None:
         add_a_node(site)
         lose_the_majority_and_replace_a_node(site)
         take_the_cluster_apart(site)
+
+
+def test_a_pair_moves_to_another_network_and_parts(rack: Cluster, package: Path) -> None:
+    with pair(rack, package) as site:
+        renumber_both_hosts(site)
+        leave_with_both_hosts_in_use(site)

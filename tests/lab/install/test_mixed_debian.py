@@ -8,12 +8,15 @@ from pathlib import Path
 import pytest
 
 from corolistener.effects.vm.domain_xml import canonical_definition
-from lab import everyday, guest, host
+from lab import everyday, guest, host, manual
 from lab.cluster import CHECKOUT, Cluster, Host, wait_for
 from lab.install.test_everyday import shell
 from lab.install.test_install import SERVICE, init_and_join, members
 from lab.install.test_install_vms import running
+from lab.install.test_manual import shut_down
+from lab.install.test_manual_vms import found
 from lab.machine import SHARED
+from lab.typist import Typist
 
 pytestmark = pytest.mark.long
 
@@ -30,9 +33,48 @@ def stored_definition(machine: Host, name: str) -> str:
     return str(json.loads(machine.run(["corolistener", "vm", "show", name, "--json"]).stdout)["definition"])
 
 
-def test_vms_that_have_been_on_debian_13_boot_on_12(rack: Cluster, package: Path) -> None:
+@pytest.fixture(autouse=True)
+def both_releases() -> None:
     if host.RELEASE or not TRIXIE.with_name("everyday").exists():
         pytest.skip("needs hosts of both releases: scripts/setup hosts, also with LAB_RELEASE=trixie")
+
+
+def upgrade_as_the_guide_says(typist: Typist, machine: Host) -> None:
+    """The lab reaches no mirror of Debian. So instead of apt, the host gets the files of Debian 13 beneath its own."""
+    drain, leave, _, _, install, _, wait, end, dry_run = manual.steps("operations", "Upgrade Debian from 12 to 13")
+    typist.type(drain)
+    typist.type(leave)
+    shut_down(machine)
+    machine.change_release(TRIXIE)
+    machine.power_on()
+    typist.type(install, given="y\n")
+    shut_down(machine)
+    machine.power_on()
+    assert "trixie" in machine.path("/usr/lib/os-release").read_text()
+    typist.type(wait)
+    typist.type(end)
+    typist.repeat(dry_run)
+
+
+def test_both_hosts_are_upgraded_under_a_running_vm(rack: Cluster, package: Path) -> None:
+    first, second = rack.add_hosts(2, "everyday")
+    found(first, second, package)
+    image = rack.storage.directory / "web.qcow2"
+    image.write_bytes(guest.image())  # raw in spite of its name, so that the counters can be read
+    with Typist([first, second]) as typist:
+        typist.type(manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35", on=second)
+        wait_for(lambda: "web" in running(first) and guest.counts(image).starts, "the VM is managed", every=1)
+        upgrade_as_the_guide_says(typist, second)
+        typist.type("corolistener drain n1 && corolistener maintenance n1 off --stay")
+        for machine in (first, second):
+            assert "1 of 1 VM would go" in typist.type("corolistener drain n2 --dry-run", on=machine)
+    with Typist([second, first]) as typist:
+        upgrade_as_the_guide_says(typist, first)
+        typist.type("corolistener drain n1")
+    assert guest.counts(image).starts == 1
+
+
+def test_vms_that_have_been_on_debian_13_boot_on_12(rack: Cluster, package: Path) -> None:
     (old,) = rack.add_hosts(1, "everyday")
     (new,) = rack.add_hosts(1, "everyday", TRIXIE)
     for each in (old, new):
@@ -52,6 +94,7 @@ def test_vms_that_have_been_on_debian_13_boot_on_12(rack: Cluster, package: Path
     new.run(["corolistener", "vm", "restart", "selected", "--force"])
     wait_for(lambda: stored_definition(old, "selected") != made["selected"], "the firmware's files are stored", every=1)
     assert [stored_definition(old, name) for name in ("q35", "watchdog")] == [made["q35"], made["watchdog"]]
+    assert "4 of 4 VMs would go" in shell(new)(f"corolistener drain {new.name} --dry-run")
     assert "itco" in shell(new)("virsh dumpxml q35")
     for name in KINDS:
         asked = shell(new)(f"virsh dumpxml --inactive --security-info {name}")

@@ -39,7 +39,6 @@ def change_and_exclude(typist: Typist) -> None:
     edit, listing = manual.steps("vms", "Change a VM")
     typist.type(edit)
     typist.repeat(listing)
-    typist.play("install", "Connect a VM")
     exclude, listing, include = manual.steps("vms", "Exclude a VM")
     typist.type(exclude)
     typist.repeat(listing)

@@ -1,7 +1,5 @@
 """Plays docs/guide/backups.md on the README's mirrored cluster, with a share added. The page's `web` is `www` here."""
 
-import re
-
 from lab import manual
 from lab.rack.mirror_recipe import ThirdNodeRecipe
 from lab.rack.recipe import SHARE
@@ -15,41 +13,29 @@ def script(name):
     return (manual.TOP / "docs/examples" / name).read_text(encoding="utf-8")
 
 
-def as_cron(node, heading, vm):
-    """Run the section's cron line for this VM, in cron's environment."""
-    command = re.search(r"(?m)^10 .* root (.+) \w+$", manual.section("backups", heading))[1]
-    return node.sh(f"env -i PATH=/usr/bin:/bin HOME=/root LOGNAME=root {command} {vm}")
-
-
-def install_scripts(node):
-    node.write("/usr/local/sbin/backup-vm", script("backup-vm"))
-    node.write("/usr/local/sbin/backup-mirrored", script("backup-mirrored"))
-    node.sh("chmod +x /usr/local/sbin/backup-*")
-
-
 def prepare(rack):
     rack.add_share("vers=3,nolock")
     for node in rack.pair:
-        install_scripts(node)
-        node.sh(f"mkdir -p {SHARE}/backup /srv/backup; mount --bind {SHARE}/backup /srv/backup")
-        for command in manual.commands("backups", NIGHTLY)[:2]:
-            node.sh(command)
+        node.sh(f"mkdir -p {SHARE}/backup /srv/backup /etc/cron.d; mount --bind {SHARE}/backup /srv/backup")
     install = rack.command("virt-install").replace("/dev/mirror/web", f"{SHARE}/www.qcow2").replace("web", "www")
     rack.nodes[0].sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {install}")
     rack.wait_for(lambda: "www" in rack.hosts(), "the VM is managed")
 
 
-def back_up(typist):
+def back_up(rack, typist):
     typist.play("backups", "Reach a VM from any node")
-    elsewhere, _ = (typist.type(step) for step in manual.steps("backups", NIGHTLY) if step.host)
-    assert not elsewhere
-    assert not typist.type("backup-vm web"), "once a day"
-    typist.play("backups", "Back up a mirror")
+    for node in rack.pair:
+        typist.play("backups", NIGHTLY, on=node)
 
 
 def restore_grow_and_clone(rack, typist):
     n1, n2 = rack.pair
-    for heading in ("Restore", "Grow a disk", "Clone"):
+    for step in manual.steps("backups", "Restore"):
+        if step.host == "n2" and step.command.startswith("virt-xml"):
+            typist.type("corolistener vm stop db")
+        typist.type(step)
+    typist.type("corolistener vm start db")
+    for heading in ("Grow a disk", "Clone"):
         typist.play("backups", heading)
     rack.wait_for(lambda: {"shop", "crm"} <= rack.hosts().keys(), "the clones are managed")
     n1.sh(f"qemu-img dd -U if={SHARE}/shop.qcow2 of=/tmp/first count=1; cmp -n 512 /tmp/first /mnt/scribe.img")
@@ -60,19 +46,18 @@ def restore_grow_and_clone(rack, typist):
 def fail_over(rack):
     """The job's host dies, and has left half a backup."""
     n1, n2 = rack.pair
-    n1.sh("for each in /srv/backup/www/*; do mv $each $each.part; done; sync")
+    n1.sh("for each in /srv/backup/w*/*; do mv $each $each.unfinished; done; sync")
     n1.power_off()
     rack.wait_for(lambda: not n2.succeeds("corolistener vm uri www"), "the URI is refused", every_s=0.5)
     rack.wait_for(lambda: set(rack.hosts(n1).values()) == {n2} and {"www", "web"} <= rack.hosts(n1).keys(), "the VMs fail over")
-    assert "Finished successfully" in as_cron(n2, NIGHTLY, "www")
-    assert "Completed" in as_cron(n2, "Back up a mirror", "web")
-    assert n2.sh("ls /srv/backup/www") == n2.sh("date +%F")
+    n2.sh("backup-vms /srv/backup")
+    assert n2.sh("ls /srv/backup/www") == n2.sh("ls /srv/backup/web") == n2.sh("date +%F")
 
 
 def test_the_page(package):
     with ThirdNodeRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
         rack.found()
         prepare(rack)
-        back_up(typist)
+        back_up(rack, typist)
         restore_grow_and_clone(rack, typist)
         fail_over(rack)

@@ -4,7 +4,7 @@ import re
 
 from lab import manual
 from lab.manual import Step
-from lab.rack.computer import LIMIT_S
+from lab.rack.computer import LIMIT_S, RING
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.storages import SecondNas
 from lab.rack.witness import Witness
@@ -61,3 +61,28 @@ def test_the_move_loses_no_write_and_resets_no_host() -> None:
             plan, *_ = manual.steps("storage", "The time of a failover")
             play(typist, [check, plan])
             move(rack, typist, new)
+
+
+def test_the_nas_gets_a_new_address() -> None:
+    with Recipe() as rack:
+        rack.found()
+        rack.await_short_watchdogs()
+        nas = rack.storage.server
+        new = f"{RING.prefix}.{nas.number + 1}"
+        starts = rack.witness.counts.starts
+        boots = [node.boots() for node in rack.nodes]
+        stop, edit, start = manual.commands("storage", "Give the NAS a new address")
+        with Typist(rack.nodes, {"192.0.2.10": nas.address(), "192.0.2.11": new}) as typist:
+            for node in reversed(rack.nodes):
+                typist.type(stop, on=node)
+                typist.type(edit, on=node)
+            nas.sh(f"ip address del {nas.address()}/24 dev vmbr0; ip address add {new}/24 dev vmbr0")
+            for node in rack.nodes:
+                typist.type(start, on=node)
+        rack.wait_for(lambda: rack.witness.counts.starts == starts + 1, "the guest boots")
+        rack.await_short_watchdogs()
+        assert [node.boots() for node in rack.nodes] == boots
+
+        rack.holder().power_off()
+        rack.wait_for(lambda: rack.witness.counts.starts == starts + 2, "the guest fails over")
+        rack.witness.assert_no_step_back()

@@ -41,7 +41,7 @@ def prepare(rack):
     rack.scribes["web"] = Scribe(rack.lab, FIRST_PORT + 12)
     for node in rack.nodes:
         node.write("/usr/local/sbin/backup-changes", script("backup-changes"))
-        node.write("/usr/local/sbin/backup-mirrored", script("backup-mirrored"))
+        node.write("/usr/local/sbin/backup-vms", script("backup-vms"))
         node.sh("chmod +x /usr/local/sbin/backup-*; mkdir -p /srv/backup; mount --bind /srv/backup /srv/backup")
 
 
@@ -140,7 +140,7 @@ def import_live_and_back_up(rack, typist):
     acknowledged = scribe.reports(WROTE)[-1].count
     assert rack.stored(rack.nodes[1], "db") >= acknowledged
     n1.sh("mount --bind /srv/backup /srv/backup")  # it has booted since
-    typist.type("backup-mirrored db")
+    typist.type("backup-vms /srv/backup")
     assert int(n1.sh("stat -c %s /srv/backup/db/*/vda.qcow2")) < 1 << 20
     assert count_in(n1, "$(echo /srv/backup/db/*/vda.qcow2)") >= acknowledged
 
