@@ -50,8 +50,6 @@ SWITCH = f"{NAS}; cut n1 | n2; advance 25s"
 SITUATIONS = {
     # storage
     "^storage: .*plan --lose n1": Situation(home="n1", only=SHARED),
-    "^storage: .*vm list": Situation(STOPPED, home="n1"),
-    "^storage: .*vm relocate": Situation(then=ON_N1),
     # mirrors
     "mirror verify": Situation(only=MIRRORED),
     "mirror offline": Situation(then="web: ready, only n1", home="n1", only=MIRRORED),
@@ -85,13 +83,13 @@ SITUATIONS = {
     # planned work
     "drain n2$|drain NODE( --timeout 1h)?$": Situation(then=ON_N1),
     "maintenance n2 off": Situation(DRAINED, ON_N2),
+    "drain n1 --dry-run": Situation(home="n1"),
     "n1# corolistener node remove n3": Situation("kill n3; advance 20s", only=MIRRORED),
     "node remove n3": Situation("add n1 172.31.224.3; advance 5s", only=SHARED),
     # VMs
     "vm stop web --cancel": Situation("guest web deaf; order n1 stop web; advance 2s", ON_N2),
     "vm stop": Situation(then=OFF),
-    "vm start web --on n2|vm start web --on NODE": Situation(STOPPED, ON_N2, home="n1"),
-    "vm start web --on n1": Situation(STOPPED, ON_N1),
+    "vm start web --on n2": Situation(STOPPED, ON_N2, home="n1"),
     "vm start db": Situation(STOPPED, ON_N2),
     "vm start": Situation(STOPPED, ON_N1, home="n1"),
     "vm restart": Situation(then=ON_N2),
@@ -111,14 +109,16 @@ ON_BOTH_RACKS = (
     r"# corolistener (init|init --softdog)$",
     "# corolistener settings set (vms.shutdown|fencing.watchdog_module=softdog)",
     "# (journalctl|corolistener events --all) ",
-    "# systemctl (stop|enable) (?!after-ups|corosync corolistener)",
+    "# systemctl (stop|enable) (?!after-ups|corosync corolistener|corolistener (corosync|&& umount))",
 )
 """These need a real host, but no preparation. tests/lab/rack/test_guide.py types them on both clusters."""
 
 ON_REAL_MACHINES = {
     **dict.fromkeys(ON_BOTH_RACKS, "lab/rack/test_guide.py"),
     "^tutorial: ": "bench/test_scripts.py",
-    "^backups: .*# (#!|mkdir|echo|backup-|vir|mv |corolistener mirror create)": "lab/rack/test_backups.py",
+    "^backups: n1# (install|echo|backup-vms|ls|cp|virt-xml web|tar) ": "lab/install/test_manual_vms.py",
+    "^vms: n1# (virsh (blockcopy|attach-device)|virt-xml web --edit (target|--network))": "lab/install/test_manual_vms.py",
+    "^backups: .*# (vir|corolistener mirror create)": "lab/rack/test_backups.py",
     r"^backups: .*# corolistener mirror grow db2": "lab/rack/test_backups.py",
     r"^backups: .*# (for each in|corolistener (status|mirror list|mirror grow web))": "lab/rack/test_snapshots.py",
     r"^placement: n1# corolistener (plan --any|vm (stop|start) test|settings set vms.tol)": "lab/pages/test_capacity_page.py",
@@ -126,7 +126,7 @@ ON_REAL_MACHINES = {
     r"^vms: .*(\| python3|has another VM of this name|in conflict:)": "lab/pages/test_vms_page.py",
     "^vms: .*# virt-xml web --add-device": "lab/pages/test_recipes_page.py",
     "^install: .*# (apt-get install bridge-utils|ip |ls )": "lab/pages/test_bridge_page.py",
-    "^(install|vms): .*# (virsh|virt-install|virt-xml) ": "lab/pages/test_vms_page.py",
+    "^vms: .*# (virsh|virt-install|virt-xml) ": "lab/pages/test_vms_page.py",
     "^fencing: .*# corolistener (settings|fence agent|fence --test|fence n2|drill n2 --yes)": "lab/pages/test_fencing_page.py",
     "^fencing: n.# corolistener (status . grep|why master|config qdevice)": "lab/pages/test_two_nodes_page.py",
     "^fencing: # corolistener config qdevice --remove": "lab/install/test_qdevice.py",
@@ -134,6 +134,7 @@ ON_REAL_MACHINES = {
     "# corolistener fence --test n2": "lab/pages/test_fencing_page.py",
     "^install: # scripts/package --rpm": "lab/install/test_rpm.py",
     "^install: # (ufw|cp|firewall-cmd) ": "lab/install/test_firewalls.py",
+    "^install: # iptables ": "lab/install/test_bridge_firewalls.py",
     "^install: # (corosync-keygen|systemctl|corolistener (hooks|config keygen))": "lab/install/test_install_by_hand.py",
     "^install: # corolistener config pull": "lab/membership/test_nodes.py",
     "^install: .*# (systemctl|corolistener (import|settings|hooks|config))": "lab/pages/test_install_page.py",
@@ -155,13 +156,15 @@ ON_REAL_MACHINES = {
     "^operations: .*# (systemctl .*(nut-|after-ups)|systemctl daemon-reload|upsc )": "lab/rack/test_ups.py",
     "^operations: .*# corolistener settings ": "lab/pages/test_settings_page.py",
     "^operations: n1# (sed|corolistener config (show|diff|push))": "lab/pages/test_operations_page.py",
-    "^operations: n1# corolistener (why master|node edit n2 --priority)": "lab/pages/test_operations_page.py",
+    "^operations: n2# (apt-get install --reinstall|reboot)": "lab/install/test_mixed_debian.py",
+    "^operations: (# sed |# systemctl stop|n2# virsh autostart)": "lab/install/test_manual.py",
+    "^storage: # (sed|systemctl) ": "lab/rack/test_new_nas.py",
     "^operations: n1# (virsh|corolistener (node edit|config keygen))": "lab/install/test_manual.py",
     "^(operations|vms): # corolistener config keygen --tls": "lab/pages/test_install_page.py",
     "^operations: # corolistener config qdevice": "lab/install/test_qdevice.py",
     "^operations: n.# (apt-get|systemctl|corolistener (node add|join))|# corolistener leave": "lab/install/test_manual.py",
     r"\[versions-differ\]": "lab/install/test_manual.py",
-    "^storage: n.# (mkdir|cp|diff|umount|sed|systemctl|findmnt) ": "lab/rack/test_new_nas.py",
+    "^storage: n.# (mkdir|cp|diff|umount|sed|systemctl) ": "lab/rack/test_new_nas.py",
     "^storage: # (echo|mkdir) ": "lab/rack/recipe.py",
     "^storage: .*# corolistener (settings|disk) ": "lab/pages/test_storage_page.py",
     "^troubleshooting: .*(# virsh list|did not respond|last reset:|Cannot access)": "lab/pages/test_troubleshooting_page.py",
@@ -175,6 +178,7 @@ ON_REAL_MACHINES = {
 
 NOT_PLAYED = {
     "# apt-get install fence-agents": "the lab's machines have these packages, and reach no mirror of Debian",
+    "^operations: n2# (sed -i s/bookworm|apt-get update)": "the lab reaches no mirror of Debian, and swaps the host's files",
     "^install: # yum ": "the lab has no host with yum",
     "^storage: # (iscsiadm|vgcreate|lvcreate|ceph|rbd|virsh secret|echo .<secret|corolistener init)": (
         "lab/rack/storages.py sets iSCSI and Ceph up with commands of its own"

@@ -19,7 +19,7 @@ from corolistener.effects.vm.connections import Connection, Domain
 from corolistener.effects.vm.drivers import peers
 
 QCOW2_HEADER = struct.Struct(">4s56xIQ")
-"""The magic, the number of snapshots, and the offset of their table (QEMU's docs/interop/qcow2)."""
+"""The magic, the number of snapshots, and the offset of their table (QEMU's specification of qcow2)."""
 QCOW2_SNAPSHOT = struct.Struct(">12xHH20xI")
 """The sizes of the id, the name and the extra data, which follow as extra data, id, name, and padding to eight bytes."""
 QCOW2_MAGIC = b"QFI\xfb"

@@ -18,6 +18,15 @@ Any program may also end with 1 (a wrong argument), 2 (a system error), 3 (no da
 on stderr. The deadline is 15 s for the query, the join timeout plus 120 s for the start, and 60 s for the others. Programs may
 run in parallel. The query answers without the daemon; all other calls wait 15 s for a restarting daemon.
 
+| code of `ha_start_daemon` | cause, and remedy |
+|---|---|
+| 4 | No watchdog. Load one, or add fence agents. With `[fencing] watchdog = "off"`, a lost host waits for `fence --confirm`. |
+| 7 | xhad.conf is invalid, has other addresses than corosync's nodelist, or has timeouts below our lease or watchdog. |
+| 8, 10, 11 | The state file is unreadable, of another generation, or says that HA is disabled. |
+| 12 | Not all hosts have started while HA was being enabled. |
+| 13 | The host has booted without a majority. Start more hosts, or use `corolistener recover --without NODE`. |
+| 18 | The host is excluded. Start another host first, or run `ha_clear_excluded`. |
+
 | stage | the query says | the watchdog | for the other hosts |
 |---|---|---|---|
 | offline | 14 | is stopped | no change |
@@ -30,6 +39,14 @@ run in parallel. The query answers without the daemon; all other calls wait 15 s
 A restart of the daemon changes nothing. `systemctl stop corolistener` disarms the host until the next daemon runs, and the host
 stays live. `statefile_access` is TRUE while the host's last write was read back. A state file that is damaged or of another
 generation gives `statefile_corrupted`, and is not written.
+
+| difference | xhad | corolistener |
+|---|---|---|
+| a cut-off host is disarmed | it stops its watchdog | the call fails, and the host is reset |
+| a disarmed host is lost | it is dead after the timeouts | it is live until it boots, or until `fence --confirm` |
+| restarts of xapi | counted over a day | forgotten after one good health check |
+| `heartbeat_latency` | about HeartbeatInterval | shorter, so xapi's graph is negative |
+| `network_bonding_error` | | not for bonds of Open vSwitch |
 
 xhad.conf is read at every start. It may have 64 hosts, with IPv4 or IPv6 addresses, and parameters of up to 86400. Missing
 parameters have xhad's defaults. A start sets the watchdog to HeartbeatWatchdogTimeout, 600 s at most, or to the device's own

@@ -28,6 +28,8 @@ WITH_TPM = f"""{NEW} --name web --memory 256 --cpu Westmere --osinfo debian11 --
     --disk {SHARED}/web.qcow2,size=0.016,cache=none --boot '{BOOT},kernel_args=console=ttyS0 quiet' \
     --serial file,path={CONSOLE} --uuid 0b5c1e52-6d0a-4a57-9d0e-3f1a2b3c4d5e"""
 PCI = "<hostdev mode='subsystem' type='pci'><source><address bus='0x7f' slot='0x1f' function='0x7'/></source></hostdev>"
+NO_FENCING = 1
+"""The exit status of `plan` on hosts without a watchdog."""
 NIGHTLY = "Back up every night"
 TODAY = "/srv/backup/{}/$(date +%F)"
 MARK = "-c 'write -P 7 1M 64k'"
@@ -62,7 +64,7 @@ def bring_in(typist: Typist, first: Host, second: Host) -> None:
     *steps, plan = manual.steps("vms", "Bring existing VMs in")
     for step in steps:
         typist.type(step)
-    typist.repeat(plan)
+    typist.repeat(plan, code=NO_FENCING)
     assert shell(first)("virsh domid web") == instance
     assert "bridge='vmbr0'" in shell(first)("virsh dumpxml web")
     (remove,) = re.findall(r"`(virsh snapshot-delete .*)`", typist.type("corolistener vm show web", on=second))
@@ -84,12 +86,12 @@ def pass_devices_through(typist: Typist, first: Host) -> None:
     typist.type("virsh attach-device web pci.xml --config")
     typist.repeat(Step("n1", "corolistener vm list", ["web ...device...pci..."]))
     typist.type("virsh detach-device web pci.xml --config")
-    typist.repeat(plan)
+    typist.repeat(plan, code=NO_FENCING)
 
     first.path("/root/usb.xml").write_text(usb)
     typist.type(attach)
     typist.type(f"{restart.command} --force")
-    typist.repeat(plan)
+    typist.repeat(plan, code=NO_FENCING)
     typist.type("corolistener vm migrate web --to n2")
 
 

@@ -46,9 +46,6 @@ def maintain(typist: Typist) -> None:
 def change_the_file(made: Vms, typist: Typist) -> None:
     typist.play("operations", "Change corosync.conf")
     wait_for(lambda: "timestamp: hires" in made.node(2).corosync_conf, "n2 has the file")
-    edit, why = steps("Move the master")
-    typist.type(edit)
-    typist.repeat(why)
 
 
 def test_the_tasks_boot_no_vm() -> None:
