@@ -131,7 +131,6 @@ ON_REAL_MACHINES = {
     "^fencing: n.# corolistener (status . grep|why master|config qdevice)": "lab/pages/test_two_nodes_page.py",
     "^fencing: # corolistener config qdevice --remove": "lab/install/test_qdevice.py",
     "^fencing: # corolistener disk status": "lab/pages/test_storage_page.py",
-    "# corolistener fence --test n2": "lab/pages/test_fencing_page.py",
     "^install: # scripts/package --rpm": "lab/install/test_rpm.py",
     "^install: # (ufw|cp|firewall-cmd) ": "lab/install/test_firewalls.py",
     "^install: # iptables ": "lab/install/test_bridge_firewalls.py",

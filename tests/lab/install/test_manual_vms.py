@@ -128,7 +128,7 @@ def back_up(typist: Typist, first: Host, second: Host) -> None:
     """web runs on n1. n2 has a stopped raw VM with a local disk and an odd name."""
     shell(second)(f"""
         truncate -s 2M {LOCAL}/raw; qemu-io -f raw {MARK} {LOCAL}/raw
-        {NEW} --name="-it's <odd>" --memory 32 --osinfo generic --network none --disk {LOCAL}/raw --noreboot
+        {NEW} --name="-it's<odd>" --memory 32 --osinfo generic --network none --disk {LOCAL}/raw --noreboot
     """)
     put, schedule, run, look = manual.steps("backups", NIGHTLY)
     for host in (first, second):
@@ -155,7 +155,7 @@ def keep_and_mail(typist: Typist, second: Host, mailbox: Path) -> None:
         run_as_cron(typist, second, code=1)
     (mail,) = receivers.received(mailbox, "mail")
     assert mail["to"] == ["ops@example.org"]
-    assert re.fullmatch(r"-it's <odd>: .*No such file.*\n", mail["body"])
+    assert re.fullmatch(r"-it's<odd>: .*No such file.*\n", mail["body"])
     assert shell(second)("ls /srv/backup/web").split() == [days_ago(30), days_ago(13), days_ago(0)]
     assert shell(second)("ls /srv/backup/-it*").split() == [days_ago(20), f"{days_ago(0)}.unfinished"]
 

@@ -62,7 +62,7 @@ def test_both_hosts_are_upgraded_under_a_running_vm(rack: Cluster, package: Path
     image = rack.storage.directory / "web.qcow2"
     image.write_bytes(guest.image())  # raw in spite of its name, so that the counters can be read
     with Typist([first, second]) as typist:
-        typist.type(manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35", on=second)
+        typist.type(manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35 --graphics vnc --video vga", on=second)
         wait_for(lambda: "web" in running(first) and guest.counts(image).starts, "the VM is managed", every=1)
         upgrade_as_the_guide_says(typist, second)
         typist.type("corolistener drain n1 && corolistener maintenance n1 off --stay")
