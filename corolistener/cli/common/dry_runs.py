@@ -35,7 +35,18 @@ def plan_drain(config: str | None, daemon: Client, node: int) -> Forecast:
         else:
             retried.append(each)
     _warn_of_failing_moves(against, retried, "would fail, and the drain would try another node")
+    _warn_of_attempts_despite_trials(daemon, node, planned)
     return planned
+
+
+def _warn_of_attempts_despite_trials(daemon: Client, node: int, planned: Forecast) -> None:
+    """The plan promises no node whose trial start has failed, but a drain tries such a node last."""
+    doubted = [
+        each["vm"] for each in planned["owed"] if any(why["obstacle"] == Obstacle.TRIAL.value for why in each["refusals"])
+    ]
+    if doubted and (tried := sorted(_migrating_vms(daemon, node).intersection(doubted))):
+        names = vm_text.join_words(tried, vm_text.NAMED_MOST)
+        complain(f"the drain would still try to migrate {names}, because a trial start can be wrong")
 
 
 def warn_of_failing_drain(config: str | None, daemon: Client, node: int) -> None:
@@ -65,9 +76,14 @@ def _is_refused(against: Objections, pair: Pair, vm: str) -> bool:
 
 def _live_migrations(daemon: Client, node: int, planned: Forecast) -> list[Placement]:
     """Return the placements that are live migrations. The other VMs are started on their targets."""
-    vms = session.fetch_vms(daemon, node=node)["vms"]
-    running = {vm["name"] for vm in vms if vm["state"] == "running" and not vm["storage_problem"]}
+    running = _migrating_vms(daemon, node)
     return [each for each in planned["placements"] if each["vm"] in running]
+
+
+def _migrating_vms(daemon: Client, node: int) -> set[str]:
+    """Return the VMs of a node that a drain would migrate live."""
+    vms = session.fetch_vms(daemon, node=node)["vms"]
+    return {vm["name"] for vm in vms if vm["state"] == "running" and not vm["storage_problem"]}
 
 
 def _fetch_alternative_pairs(daemon: Client, move: Placement) -> set[Pair]:

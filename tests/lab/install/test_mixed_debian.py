@@ -14,7 +14,7 @@ from lab.install.test_everyday import shell
 from lab.install.test_install import SERVICE, init_and_join, members
 from lab.install.test_install_vms import running
 from lab.install.test_manual import shut_down
-from lab.install.test_manual_vms import found
+from lab.install.test_manual_vms import NEW, found
 from lab.machine import SHARED
 from lab.typist import Typist
 
@@ -56,15 +56,29 @@ def upgrade_as_the_guide_says(typist: Typist, machine: Host) -> None:
     typist.repeat(dry_run)
 
 
+def try_a_vm_that_13_refuses(typist: Typist) -> None:
+    """Debian 13 has QXL in a package that the lab's hosts lack. The dry run must say what the drain does."""
+    typist.type(
+        f"{NEW} --name qxl --memory 32 --cpu Westmere --disk none --boot hd --osinfo generic --network none --video qxl"
+    )
+    shown = ["qxl n1 a trial start failed there: ...", "corolistener: the drain would still try to migrate qxl, ..."]
+    typist.repeat(manual.Step("n1", "corolistener drain n1 --dry-run", shown), code=1)
+    typist.type("corolistener vm stop qxl --force && virsh undefine qxl")
+
+
 def test_both_hosts_are_upgraded_under_a_running_vm(rack: Cluster, package: Path) -> None:
     first, second = rack.add_hosts(2, "everyday")
     found(first, second, package)
     image = rack.storage.directory / "web.qcow2"
     image.write_bytes(guest.image())  # raw in spite of its name, so that the counters can be read
     with Typist([first, second]) as typist:
-        typist.type(manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35 --graphics vnc --video vga", on=second)
+        typist.type(
+            manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35 --graphics vnc --video vga",
+            on=second,
+        )
         wait_for(lambda: "web" in running(first) and guest.counts(image).starts, "the VM is managed", every=1)
         upgrade_as_the_guide_says(typist, second)
+        try_a_vm_that_13_refuses(typist)
         typist.type("corolistener drain n1 && corolistener maintenance n1 off --stay")
         for machine in (first, second):
             assert "1 of 1 VM would go" in typist.type("corolistener drain n2 --dry-run", on=machine)
