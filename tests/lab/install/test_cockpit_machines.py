@@ -38,9 +38,12 @@ def libvirt_pid(host: Host) -> str:
     return host.show("libvirtd", "MainPID")["MainPID"]
 
 
-@pytest.mark.quiet("hypervisor-away", "vm-failed operation=suspend", "vm-not-moved", "ledger-alone", "disarmed")
+@pytest.mark.quiet(
+    *("vm-start-refused operation=migrate", "hypervisor-away", "vm-failed operation=suspend", "vm-not-moved"),
+    *("ledger-alone", "disarmed"),
+)
 def test_migrate_needs_no_dns(rack: Cluster, package) -> None:
-    """The warnings are expected: libvirtd restarts right after migrations, one migration fails, and the hosts leave."""
+    """The warnings are expected: one migration is refused, libvirtd restarts after others, one fails, and the hosts leave."""
     first, second = hosts = rack.add_hosts(2, "vms")
     original = first.path(QEMU_CONF).read_bytes()
     found_cluster(hosts, package, vms=True)
