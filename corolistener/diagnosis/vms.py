@@ -36,6 +36,8 @@ def _problem_code(kind: str, vms: list[Vm]) -> str:
     """Return the code of the problem that VMs of this kind have, or ''."""
     if kind == "starting" and any(vm["troubles"] or vm["advice"] or vm["storage_problem"] for vm in vms):
         return "vms-held-up"
+    if kind == "suspended" and vms and all(map(vm_text.is_switching_over, vms)):
+        return ""
     return CODES.get(kind, "")
 
 

@@ -149,6 +149,7 @@ DISARMED = {
 """The text for each step of a node after `disarm` (core/model/arming)."""
 GAPS = {
     "disarmed": "no VM would fail over, because the cluster is disarmed and protects no VM",
+    "no-node-left": "no node would be left, so every VM would be down",
     "no-quorum": "the nodes that are left would have no quorum, and nothing would be started",
     "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES",
     "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote",
@@ -183,6 +184,7 @@ NOT_SURVIVED = {
 THIRD_NODE = "corolistener join ADDRESS --vms none"
 GAP_REMEDIES = {
     "disarmed": "run `corolistener arm`",
+    "no-node-left": "to survive that, add a node",
     "no-quorum": "start or add more nodes; an even number of nodes without a tie-breaker needs a quorum device "
     "(`corolistener config qdevice HOST`)",
     "no-device": "start corosync-qdevice there, and check that it reaches corosync-qnetd",

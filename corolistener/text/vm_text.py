@@ -69,7 +69,14 @@ def state_word(vm: Vm) -> str:
     """Return the state in one word. A VM without an instance is "down" if it should run, else "off"."""
     if vm["state"] == "none":
         return "down" if vm["on"] else "off"
-    return vm["state"]
+    return "running" if is_switching_over(vm) else vm["state"]
+
+
+def is_switching_over(vm: Vm) -> bool:
+    """Return whether the VM is suspended only for the last pages of a live migration, which usually takes milliseconds."""
+    if vm["pause"] != "busy" or vm["to"] is None or not vm["live"] or vm["storage_problem"]:
+        return False
+    return {each["node"] for each in vm["instances"] if not each["stuck"]} == {vm["node"], vm["to"]}
 
 
 def display_state(vm: Vm) -> str:
@@ -114,7 +121,7 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
     if vm["state"] == "held":
         yield hold_text.OF_VM
-    if pause := vm["pause"]:
+    if (pause := vm["pause"]) and not is_switching_over(vm):
         yield f"suspended: {_fill_in_vm(PAUSES.get(pause, pause), vm)}"
     yield from _power_notes(vm)
     yield from _boot_notes(vm)
@@ -392,6 +399,8 @@ def gap_cost(found: Gap, names: dict[int, str]) -> str:
 def gap_remedy(found: Gap, names: dict[int, str]) -> str:
     if found["why"] == "no-quorum" and found["nodes"]:  # the absent nodes
         return _fill_in_nodes("bring NODES back first", found, names)
+    if found["why"] == "no-quorum" and len(names) % 2:  # a quorum device only breaks ties
+        return "add more nodes"
     return _fill_in_nodes(render.GAP_REMEDIES.get(found["why"], "see `corolistener status`"), found, names)
 
 

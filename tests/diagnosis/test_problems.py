@@ -24,6 +24,7 @@ from corolistener.monitor.metrics import Metrics
 from corolistener.monitor.pages import Pages
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.settings.schema import Settings
+from corolistener.text import vm_text
 
 from .examples import EXAMPLES, answers
 
@@ -156,3 +157,14 @@ def test_no_loss_is_tolerated_if_no_vm_can_fail_over():
 def test_a_vm_has_the_level_of_its_problem(code):
     (group,) = answers(code)["vms"]["notable"]
     assert level_of_vm(group["vms"][0] | {"kind": group["kind"]}) == RULES[code].level
+
+
+@pytest.mark.parametrize(("stuck", "state", "codes"), [("", "running", []), ("it hangs", "suspended", ["vms-suspended"])])
+def test_the_last_pages_of_a_live_migration_are_no_suspension(stuck: str, state: str, codes: list[str]) -> None:
+    found = answers("vms-suspended")
+    (vm,) = found["vms"]["notable"][0]["vms"]
+    source = vm["instances"][0] | {"state": "suspended", "stuck": stuck}
+    vm |= {"state": "suspended", "pause": "busy", "to": 1, "live": True, "instances": [source, source | {"node": 1}]}
+    assert [each["code"] for each in find_problems(found)] == codes
+    line = vm_text.status_line(vm, {1: "alpha", 3: "gamma"})
+    assert (line.split()[2], "suspended:" in line) == (state, bool(stuck))

@@ -14,6 +14,7 @@ from corolistener.answers.vms import Accepted
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain, forbid_combination, parse_seconds
 from corolistener.client import Client
+from corolistener.text import render
 from corolistener.wire.control.arguments import replace_control_characters
 
 if TYPE_CHECKING:
@@ -124,7 +125,10 @@ def request_and_wait(args: argparse.Namespace, verb: str, wanted: dict[str, Any]
 
     limit = {"wait_ms": round(args.timeout * 1000)} if args.wait else {}
     with session.open_admin(args.config) as daemon:
-        session.warn_of_panic(daemon.status())
+        status = daemon.status()
+        session.warn_of_panic(status)
+        for reason in render.lone_node_lines(status):  # the request waits without a word, and may then time out
+            complain(reason)
         try:
             answer: Accepted = daemon.request(verb, {**wanted, **limit}, on_progress_report)
             if answer.get("done"):

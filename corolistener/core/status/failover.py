@@ -40,6 +40,7 @@ class Lack(Enum):
     """What would keep the other members from taking over."""
 
     DISARMED = "disarmed"
+    NODES = "no-node-left"
     QUORUM = "no-quorum"
     DEVICE = "no-device"
     ARBITER = "no-arbiter"
@@ -242,6 +243,8 @@ def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) 
     rest = frozenset(s.group.present) - lost
     if arming.disarm_order_of(s.replica.ledger.panic) is not None:
         return [_make_gap(Lack.DISARMED)]
+    if all(entry.id in lost for entry in s.in_force.nodes):  # no vote, proof or device could help
+        return [_make_gap(Lack.NODES)]
     found = verdict_after_loss(s, lost, any_time)
     if not isinstance(found, NeedsOperator):
         return _standby_gaps(s, rest)

@@ -114,3 +114,21 @@ def test_a_host_without_libvirt_promises_no_migration_before_it_leaves(typed: Ty
     scene.play("fault hypervisor-stopped n1", "advance 10s")
     warned = typed("leave", "--dry-run").err
     assert "the drain would leave db here: it cannot be migrated: libvirt on n1 does not answer" in warned
+
+
+def test_no_vote_is_advised_when_no_node_would_be_left(typed: Type, scene: Scene) -> None:
+    for words in (("--lose", "n1,n2"), ("--any", "2")):
+        planned = typed("plan", *words)
+        assert (planned.status, "no node would be left" in planned.out, "quorum" in planned.out) == (1, True, False)
+
+
+def test_no_quorum_device_is_advised_for_two_hosts_and_a_voter(typed: Type, root: Path) -> None:
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle"):
+        assert "nothing would be started: add more nodes\n" in typed("plan", "--lose", "n1,n2").out
+
+
+def test_a_command_says_at_once_that_a_lost_host_is_unconfirmed(typed: Type, root: Path) -> None:
+    pair = ("nodes 2 two_node", "vms watchdog=off agents", "boot", "settle", "vm create web on n1", "advance 15s")
+    with simulated(str(root / "run"), *pair, "agent n2 fails", "kill n2", "advance 20s"):
+        restarted = typed("vm", "restart", "web")
+    assert (restarted.status, "`corolistener fence --confirm n2`" in restarted.err.splitlines()[0]) == (1, True)
