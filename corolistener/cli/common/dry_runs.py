@@ -39,11 +39,13 @@ def plan_drain(config: str | None, daemon: Client, node: int) -> Forecast:
     return planned
 
 
-def _warn_of_attempts_despite_trials(daemon: Client, node: int, planned: Forecast) -> None:
+def is_tried_despite(refusals: Sequence[Refusal]) -> bool:
     """The plan promises no node whose trial start has failed, but a drain tries such a node last."""
-    doubted = [
-        each["vm"] for each in planned["owed"] if any(why["obstacle"] == Obstacle.TRIAL.value for why in each["refusals"])
-    ]
+    return any(each["obstacle"] == Obstacle.TRIAL.value for each in refusals)
+
+
+def _warn_of_attempts_despite_trials(daemon: Client, node: int, planned: Forecast) -> None:
+    doubted = [each["vm"] for each in planned["owed"] if is_tried_despite(each["refusals"])]
     if doubted and (tried := sorted(_migrating_vms(daemon, node).intersection(doubted))):
         names = vm_text.join_words(tried, vm_text.NAMED_MOST)
         complain(f"the drain would still try to migrate {names}, because a trial start can be wrong")

@@ -36,6 +36,23 @@ class Converted(TypedDict):
     notes: Annotated[list[str], "Human-readable notes on what was omitted or must be checked."]
 
 
+class DrainRow(TypedDict):
+    """What a drain would do with a VM."""
+
+    name: Annotated[str, "Name of the VM."]
+    managed: Annotated[bool, "False for a VM that the cluster neither restarts nor moves."]
+    target: Annotated[str | None, "Name of the node to which the VM would move. Null if it would stay."]
+    tried: Annotated[bool, "Whether the drain would try to move the VM. Without a target, that may well fail."]
+    why: Annotated[str, "Why the VM would stay, or what its move would cost. May be empty."]
+
+
+class DrainTable(TypedDict):
+    """The dry run of a drain."""
+
+    vms: Annotated[list[DrainRow], "The VMs that run on the node, or should. Those that would stay are first."]
+    notes: Annotated[list[str], "Human-readable warnings that are not about one VM."]
+
+
 class Finding(TypedDict):
     """A result of `check`."""
 
@@ -217,6 +234,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "vm list": (VmList, OBJECT),
     "vm show": (Vm, OBJECT),
     "mirror list": (MirroredDisk, ARRAY),
+    "drain": (DrainTable, f"{OBJECT} It needs --dry-run."),
     "balance": (Balance, f"{OBJECT} It needs --dry-run."),
     "plan": (Plan, OBJECT),
     "plan --any": (AnyLosses, OBJECT),

@@ -130,7 +130,7 @@ def of_unmanaged_vms(typed: Type, root: Path) -> set[tuple[str, str]]:
     """Return the keys about a running VM that is not managed."""
     excluded = ("vm create a on n1", "settle", "identity vm-let-go n1 a", "advance 3s")
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", *excluded):
-        return asked(typed, ("status", "vm list", "plan --lose n1", "plan --any 1"))
+        return asked(typed, ("status", "vm list", "plan --lose n1", "plan --any 1", "drain n1 --dry-run"))
 
 
 def of_absent_nodes(typed: Type, root: Path) -> set[tuple[str, str]]:
