@@ -6,6 +6,7 @@ const ACTIONS = {
   "start": {words: vm => ["vm", "start", "--", vm]},
   "stop": {words: vm => ["vm", "stop", "--", vm], question: `${SHUTDOWN} The VM stays off until you start it.`},
   "restart": {words: vm => ["vm", "restart", "--", vm], question: `${SHUTDOWN} Then it boots again.`},
+  "dismiss": {words: vm => ["vm", "dismiss", "--", vm], question: "The VM stays down, and is no problem any more."},
   "migrate": {
     words: (vm, target) => ["vm", "migrate", ...(target ? ["--to", target] : []), "--", vm],
     question: "The guest keeps running.",

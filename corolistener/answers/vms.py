@@ -23,6 +23,13 @@ class Maintenance(TypedDict):
     leaving: Annotated[bool, "Whether the node entered maintenance automatically because it is shutting down."]
 
 
+class Gap(TypedDict):
+    """What would prevent or spoil a failover."""
+
+    why: Annotated[str, "The obstacle.", "text.render.GAPS"]
+    nodes: Annotated[list[int], "The nodes that it is about, if any."]
+
+
 class Carrier(Capacity):
     """A node that can run VMs."""
 
@@ -35,6 +42,9 @@ class Carrier(Capacity):
     blocked: Annotated[list[str], "VMs that cannot start on the node, because a different VM there has the same name."]
     vms: Annotated[int, "Number of VMs that should run on the node. A moving VM counts on both nodes."]
     maintenance: Annotated[Maintenance | None, "Maintenance details. Null if the node is not in maintenance."]
+    needed_for: NotRequired[
+        Annotated[list[Gap], "For a member in maintenance: what the other nodes would lack if it were shut down."]
+    ]
 
 
 class Refusal(TypedDict):
@@ -152,6 +162,7 @@ class Vm(Wishes, Mirrored):
     state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost or held (as its node is)."]
     pause: Annotated[str, "Why the VM is suspended. Empty if it is not, or the reason is unknown.", "text.vm_text.PAUSES"]
     asleep: Annotated[bool, "Whether the guest has suspended itself to RAM. Its `state` is running."]
+    saved: NotRequired[Annotated[bool, "Whether its node has saved its memory."]]
     left: Annotated[bool, "Whether the VM has migrated out of the cluster. `on` is false then."]
     wish: Annotated[str, "An operator's command that is not fulfilled yet: run, stop, restart, or an empty string."]
     ending: Annotated[bool, "Whether the cluster has asked the guest to shut down, and still expects that."]
@@ -222,6 +233,28 @@ class Unprotected(TypedDict):
     unknown: Annotated[str, "Why the node may run more of them, or an empty string.", "text.vm_text.UNKNOWN_VMS"]
 
 
+class UnprotectedRow(TypedDict):
+    """A VM that a host's libvirt has, and that the cluster does not manage."""
+
+    name: Annotated[str, "Name."]
+    uuid: Annotated[str, "UUID. Empty if its host runs 0.8.0."]
+    node: Annotated[int, "Id of its host."]
+    state: Annotated[str, "running, paused, saved or off."]
+    current: Annotated[bool, "False if its host or that host's libvirt does not answer: the VM is then as it was last seen."]
+    down: Annotated[str, "`host` or `crash` if the VM has ended so, and has not run or been dismissed since. Otherwise empty."]
+    why: Annotated[str, "Why the VM is not managed. Empty if the cluster adopts it as soon as it runs."]
+    memory_mib: Annotated[int, "Its memory, in MiB."]
+
+
+class UnprotectedRows(TypedDict):
+    """The answer to `unprotected-vms`."""
+
+    vms: Annotated[list[UnprotectedRow], "The VMs of all hosts that are not managed, each once."]
+    omitted: Annotated[int, "Number of further VMs, beyond 1,000 on a host or 1,500 in all."]
+    unlisted: Annotated[list[int], "Ids of the hosts from which no list has ever come."]
+    outdated: Annotated[list[int], "Ids of the hosts whose VMs are listed as they were last seen."]
+
+
 class VmList(TypedDict):
     """The VMs of the cluster."""
 
@@ -229,6 +262,12 @@ class VmList(TypedDict):
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
     unmanaged: Annotated[list[Unmanaged], "Unmanaged VMs on this node, and VMs that other nodes have stopped managing."]
     unprotected_by_node: Annotated[list[Unprotected], "The running VMs of each node that are not managed."]
+
+
+class AllVms(VmList):
+    """The VMs of the cluster, and those that it does not protect."""
+
+    others: Annotated[UnprotectedRows, "Every VM of any host that is not in `vms`. `--names` does not print these."]
 
 
 class Notable(TypedDict):
@@ -248,6 +287,7 @@ class VmCounts(TypedDict):
     unprotected: Annotated[int, "Number of VMs that run on the members and are not managed."]
     unprotected_by_node: Annotated[list[Unprotected], "The running VMs of each node that are not managed."]
     notable: Annotated[list[Notable], "The VMs that need attention, by kind."]
+    others: NotRequired[Annotated[UnprotectedRows, "The VMs that are not managed, also those that are off. Not in `vms`."]]
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
 
 
@@ -299,13 +339,6 @@ class Frozen(FromNode):
     """A VM that would stay where it is."""
 
     why: Annotated[str, "Why the cluster makes no decisions about the VM."]
-
-
-class Gap(TypedDict):
-    """What would prevent or spoil a failover."""
-
-    why: Annotated[str, "The obstacle.", "text.render.GAPS"]
-    nodes: Annotated[list[int], "The nodes that it is about, if any."]
 
 
 class Loss(TypedDict):

@@ -2,7 +2,7 @@
 
 import argparse
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Diagnosed
@@ -16,8 +16,18 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import fetch_diagnosis, healthy_duties, node_problem_level
 from corolistener.diagnosis.verdict import judge_cluster
-from corolistener.diagnosis.vms import count_unprotected, unknown_vm_lines
-from corolistener.text import database_text, failover_time, hold_text, mirror_text, node_text, render, vm_text, watchdog_text
+from corolistener.diagnosis.vms import count_unprotected, unknown_vm_lines, unprotected_rows
+from corolistener.text import (
+    database_text,
+    failover_time,
+    hold_text,
+    mirror_text,
+    node_text,
+    render,
+    unprotected_text,
+    vm_text,
+    watchdog_text,
+)
 from corolistener.wire.control.arguments import replace_control_characters
 
 LABEL = vm_text.LABEL
@@ -113,10 +123,8 @@ def internal_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield from _drill_facts(status, names)
 
 
-def _describe_cluster(status: Status) -> str:
-    quorum = "quorate" if status["quorate"] else "NOT quorate"
-    members = sum(node["member"] and "disallowed" not in node["why"] for node in status["nodes"])
-    return f"{status['cluster']}, {quorum}; {members} of {len(status['nodes'])} nodes are members"
+def _describe_cluster(status: Diagnosed) -> str:
+    return f"{status['cluster']}; {node_text.describe_votes(status)}"
 
 
 def _storage_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
@@ -153,9 +161,9 @@ def _describe_tie_breaker(arbiter: Arbiter, names: dict[int, str]) -> str:
     state = render.describe(render.ARBITER, arbiter["state"])
     if not arbiter["holders"]:
         return state
-    holders = ", ".join(vm_text.node_name(names, node) for node in arbiter["holders"])
-    without = ", ".join(vm_text.node_name(names, node) for node in arbiter["without"])
-    return f"{state}; held by {holders}, without {without}"
+    holders = vm_text.join_words([vm_text.node_name(names, node) for node in arbiter["holders"]])
+    alone = f"{holders} {'runs' if len(arbiter['holders']) == 1 else 'run'} the cluster alone"
+    return alone if arbiter["state"] == "won" else f"{state}; {alone}"
 
 
 def _describe_cloud_ip(address: Address) -> str:
@@ -219,18 +227,21 @@ def _describe_ledger(ledger: Ledger, names: dict[int, str]) -> str:
 
 def _vm_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the numbers of VMs by state, the losses that they survive, and how long a failover takes."""
-    if "vms" in status and (states := status["vms"]["states"]):
+    rows = unprotected_rows(status)
+    states = Counter(status["vms"]["states"] if "vms" in status else {})
+    states.update(map(unprotected_text.state_word, rows))
+    if states:
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
-    if "vms" in status and (count := status["vms"]["unprotected"]):
-        yield "unmanaged", f"{vm_text.format_count(count)}, running and not protected"
-    yield from (("unmanaged", line) for line in unknown_vm_lines(status))
+    if rows:
+        yield "unprotected", unprotected_text.summarize(rows, vm_text.node_names(status["nodes"]))
+    yield from (("unprotected", line) for line in unknown_vm_lines(status))
     if (found := status.get("tolerance")) is not None:
         yield "tolerates", describe_tolerance(found, count_unprotected(status))
         if found["load_percent"] is not None:
-            yield "load", f"{found['load_percent']} % of the memory without the biggest node"
+            yield "load", f"if one host fails, the VMs need {found['load_percent']} % of the remaining memory"
         times = status["failover"]["endurance"] if "failover" in status else None
         if times is not None and found["any"] and found["covered"]:
-            yield "failover", f"the VMs of a dead node fail over {failover_time.describe_restart_time(times)}"
+            yield "failover", f"the VMs of a dead node fail over {failover_time.describe_restart_time(times, brief=True)}"
 
 
 def describe_tolerance(found: Tolerance, unprotected: int) -> str:
@@ -240,17 +251,19 @@ def describe_tolerance(found: Tolerance, unprotected: int) -> str:
     if not unprotected:
         return format_loss_of(found["any"])
     if not found["covered"]:
-        return "no loss of a node with VMs: no VM can fail over"
-    return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(unprotected)} that cannot fail over"
+        return "no loss of a node with VMs: no VM is protected"
+    verb = "is" if unprotected == 1 else "are"
+    return f"{format_loss_of(found['any'])}, except for {vm_text.format_count(unprotected)} that {verb} not protected"
 
 
 def _node_state_lines(status: Diagnosed) -> Iterator[str]:
     """Yield a table of the nodes with their states, and the numbers of the VMs that should run there."""
     names = vm_text.node_names(status["nodes"])
     carriers = status["vms"]["nodes"] if "vms" in status else []
-    counts = {each["id"]: str(each["vms"]) for each in carriers}
+    others = Counter(row["node"] for row in unprotected_rows(status) if row["current"] and unprotected_text.is_active(row))
+    counts = {each["id"]: str(each["vms"] + others[each["id"]]) for each in carriers}
     without_hypervisor = {each["id"] for each in carriers if each["hypervisor"] is False}
-    rows = [("node", "address", "state", "managed VMs", "")]
+    rows = [("node", "address", "state", "VMs", "")]
     for node in status["nodes"]:
         remarks = []
         if node["id"] == status["master"]:

@@ -24,7 +24,7 @@ from corolistener.core.protocol.messages import SettingsReport
 from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
-from corolistener.core.status import rules, tolerance, unprotected
+from corolistener.core.status import carriers, rules, tolerance, unprotected
 from corolistener.core.status.comparison import Comparison, compare_instances_with_ledger
 from corolistener.core.status.database import nodes_needing_operator
 from corolistener.core.status.failover import Bearable, survey_losses
@@ -265,6 +265,22 @@ class Questions:
     def unprotected_vms(self) -> list[Unprotected]:
         """Return the members' running VMs that are not managed."""
         return unprotected.describe_nodes(self.state, self.state.group.present)
+
+    def is_uuid_in_ledger(self, uuid: str) -> bool:
+        return uuid in self.state.replica.ledger.names
+
+    def hosts_of_vms(self) -> list[NodeId]:
+        """Return the nodes of the nodelist, except those that are known to run no VMs."""
+        return [each.id for each in self.state.in_force.nodes if carriers.has_hypervisor(self.state, each.id) is not False]
+
+    def nodes_with_known_vms(self) -> list[NodeId]:
+        """Return the members whose hypervisor answers."""
+        return [node for node in self.state.group.present if self.state.group.peers[node].inventory.complete]
+
+    def nodes_out_of_ring(self) -> list[NodeId]:
+        """Return the nodes whose corosync is gone. Without a quorum, it may be this node that is cut off."""
+        s = self.state
+        return [each.id for each in s.in_force.nodes if s.quorate and each.id not in s.group.ring_nodes]
 
     def local_networks(self) -> list[LocalNetwork]:
         """Return the networks of VMs that end at the host."""

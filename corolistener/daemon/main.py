@@ -35,6 +35,7 @@ from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, take_stored
 from corolistener.daemon.programs.notifications import Notifications
 from corolistener.daemon.programs.self_check import SelfCheck
 from corolistener.daemon.programs.services import Services
+from corolistener.daemon.programs.unprotected import UnprotectedVms
 from corolistener.daemon.requests import cman
 from corolistener.daemon.requests.drill import Drills
 from corolistener.daemon.requests.history import Past
@@ -209,7 +210,8 @@ def _register_verbs(
     sessions.register_verbs(operators)
     sessions.register_verbs(SettingsRequests(operators))
     sessions.register_verbs(Measurements(node, history.waiting, now))
-    Past(node, sessions)
+    unprotected = UnprotectedVms(node, sessions)
+    Past(node, sessions, lambda: unprotected.lists.turn)
     services = Services(node, sessions)
     notifications = Notifications(node, sessions, history.findings)
     self_check = SelfCheck(node, sessions)
@@ -221,6 +223,7 @@ def _register_verbs(
         "notifications": notifications.run(),
         "self-check": self_check.run(),
         "drills": drills.run(),
+        "unprotected-vms": unprotected.run(),
     }
 
 

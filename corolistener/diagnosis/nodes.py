@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
-from corolistener.answers.vms import Carrier
 from corolistener.core.model.closed import REMEDIES, Closed
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
@@ -156,12 +155,10 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
         if node["member"] or starting or node.get("held") or "refused_protocol" in node or node["id"] in unproven:
             continue
         details = [f"it {why_text.explain_absence(node).replace(': ', ', so ')}"]
+        details += why_text.disk_heartbeat_lines(node)
         if answers["quorate"] and (proof := node_text.proof_kind(node, answers)):
             details = [f"it runs nothing ({render.describe(render.PROOF, proof)})"]
-        text = (
-            f"{names(node['id'])} is {node_text.describe_state(node, answers)}: "
-            f"{'; '.join([*details, *why_text.disk_heartbeat_lines(node)])}"
-        )
+        text = f"{names(node['id'])} is {node_text.describe_state(node, answers)}: {'; '.join(details)}"
         remedy = "start corolistener there" if node["status"] == "joined" else "bring it back"
         yield Fault(text, f"{remedy}; see `corolistener why node {names.as_argument(node['id'])}`", node["id"])
 
@@ -202,30 +199,18 @@ def _node_without_vote(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.as_argument(node)}` gives it one", node)
 
 
-def _describe_vms_left(answers: Answers, carrier: Carrier) -> str:
-    """Return what a reboot of the node would stop."""
-    managed = f"{vm_text.format_count(carrier['vms'])} there"
-    left = next((each for each in answers["vms"]["unprotected_by_node"] if each["node"] == carrier["id"]), None)
-    if left is None:
-        return managed
-    if left["unknown"]:
-        return f"{managed}, and perhaps unmanaged VMs"
-    return f"{vm_text.format_count(carrier['vms'] + left['count'])} there, {left['count']} of them unmanaged"
-
-
 @rule("maintenance", NOTE, meaning="A node gets no VMs.", remedy="`corolistener maintenance NODE off`")
 def _node_in_maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if (maintenance := each["maintenance"]) is None:
             continue
-        how = "given no VMs"
+        text = node_text.describe_maintenance(each, answers["vms"])
         remedy = f"when the work there is done, `corolistener maintenance {names.as_argument(each['id'])} off` ends it"
         kind = "voter" if each["hypervisor"] is False else "host"
         if maintenance["leaving"]:
             kind = "leaving"
-            how, remedy = "leaves", "it ends when the node is back"
-        elif maintenance["drained"]:
-            how = "drained"
-        by = f", by {maintenance['by']}" if maintenance["by"] else ""
-        text = f"{names(each['id'])} is in maintenance: {how}{by}; {_describe_vms_left(answers, each)}"
+            text = f"{names(each['id'])} is in maintenance: it leaves"
+            remedy = "it ends when the node is back"
+        elif maintenance["by"]:
+            text += f"{';' if ': ' in text else ':'} requested by {maintenance['by']}"
         yield Fault(text, remedy, each["id"], kind=kind)

@@ -10,7 +10,7 @@ from corolistener.diagnosis import cluster, health, mirrors, nodes, self_checks,
 from corolistener.diagnosis.causes import Found, find_root_causes
 from corolistener.diagnosis.rule import LEVELS, RULES, Names
 from corolistener.errors import RequestRefused
-from corolistener.text import health_text
+from corolistener.text import health_text, unprotected_text
 
 Request = Callable[[str, dict[str, Any]], Any]
 
@@ -52,6 +52,7 @@ def fetch_answers(request: Request) -> tuple[Answers, Layout | None]:
     answers: Answers = request("status", {})
     with contextlib.suppress(RequestRefused):  # an older daemon lacks the later verbs, and `layout` needs a quorum
         answers["vms"] = vm_counts(request("vms", {"most": 0}))
+        answers["vms"]["others"] = unprotected_text.fetch_rows(request)
         answers["info"] = request("info", {})
         answers["failover"] = request("failover", {})
         if answers["vms"]["states"]:

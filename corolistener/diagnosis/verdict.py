@@ -6,8 +6,8 @@ from typing import NamedTuple
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.diagnosis.causes import Folded, group_by_cause
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING
-from corolistener.diagnosis.vms import unknown_vm_lines
-from corolistener.text import render, vm_text
+from corolistener.diagnosis.vms import unknown_vm_lines, unprotected_rows
+from corolistener.text import render, unprotected_text, vm_text
 
 OK = "ok"
 HEADINGS = {OK: "All is well", NOTE: "No fault", WARNING: "At risk", ERROR: "In trouble"}
@@ -32,9 +32,18 @@ def judge_cluster(status: Diagnosed) -> ClusterVerdict:
     if faults := [group for group in groups if group.level != NOTE]:
         level = faults[0].level
         return ClusterVerdict(level, f"{HEADINGS[level]}: {'; '.join(_fault_clauses(status, faults))}")
-    if reservations := list(_reservations(status, groups)):
-        return ClusterVerdict(NOTE, f"{HEADINGS[NOTE]}, but {vm_text.join_words(reservations, RESERVATIONS_MOST)}")
-    return ClusterVerdict(OK, f"{HEADINGS[OK]}: {_describe_healthy_cluster(status)}")
+    if reservations := list(dict.fromkeys(_reservations(status, groups))):
+        return ClusterVerdict(NOTE, f"{HEADINGS[NOTE]}, but {_join_clauses(reservations)}")
+    text = f"{HEADINGS[OK]}: {_describe_healthy_cluster(status)}"
+    if stopped := [row for row in unprotected_rows(status) if not unprotected_text.is_active(row)]:
+        text += f"; {unprotected_text.join_names(stopped)} {'is' if len(stopped) == 1 else 'are'} off, and not protected"
+    return ClusterVerdict(OK, text)
+
+
+def _join_clauses(clauses: list[str]) -> str:
+    """A clause may have its own "and"."""
+    more = [f"{len(clauses) - RESERVATIONS_MOST} more"] if len(clauses) > RESERVATIONS_MOST else []
+    return "; ".join([*clauses[:RESERVATIONS_MOST], *more])
 
 
 def _fault_clauses(status: Diagnosed, faults: list[Folded]) -> Iterator[str]:
@@ -65,7 +74,7 @@ def _reservations(status: Diagnosed, notes: list[Folded]) -> Iterator[str]:
     """Yield why not all is well, although nothing has failed."""
     for group in notes:
         if group.cause["code"] not in HARMLESS:
-            yield _headline(group.cause["text"])
+            yield _headline(group.cause["text"]).replace(", but not safe", ", and not safe")
     if "vms" not in status or "failover" not in status:
         yield "this node cannot tell whether the VMs would fail over"
         return

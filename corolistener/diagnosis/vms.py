@@ -4,15 +4,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
-from corolistener.answers.vms import Gap, Loss, Notable, Vm
+from corolistener.answers.vms import Gap, Loss, Notable, UnprotectedRow, Vm
 from corolistener.core.placement.obstacles import format_loss_of
-from corolistener.core.protocol import commands
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
 from corolistener.history.overview import is_waiting_to_run
-from corolistener.text import hold_text, render, vm_text
+from corolistener.text import hold_text, render, unprotected_text, vm_text
 
+NOT_PROTECTED = "not protected"
 LIST = "see `corolistener vm list`"
+LEFT_BEHIND_MOST = 5
 NODES_MOST = 3
 """The number of nodes for which a lack of room is shown."""
 CODES = {
@@ -90,6 +92,8 @@ def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") 
         text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
     if group["kind"] == "mirror":
         remedy = f"see {mirrors.LIST}"
+    if state == NOT_PROTECTED:
+        why = why.replace(f"{NOT_PROTECTED}, because ", "")
     if why:
         text += f": {why}"
     return Fault(text, remedy, subject=subject, kind=_fault_kind(group), hosts=tuple(vm["node"] for vm in vms))
@@ -118,14 +122,38 @@ def _vms_down(answers: Answers, names: Names) -> Iterator[Fault]:
 
 
 @rule(
+    "vms-left-behind",
+    ERROR,
+    meaning="VMs that are not protected have gone down with their host, or have crashed.",
+    remedy="Run `virsh start NAME` on their host, or `corolistener vm dismiss NAME`.",
+)
+def _vms_left_behind(answers: Answers, names: Names) -> Iterator[Fault]:
+    """One problem for each VM, so that each is reported and ends by itself. They follow from no other problem: the return of
+    their host does not mend them."""
+    down = [row for row in unprotected_rows(answers) if row["down"]]
+    for row in down[:LEFT_BEHIND_MOST]:
+        details = f"{unprotected_text.describe_fate(row, names.by_id)}; it is {unprotected_text.describe_protection(row)}"
+        text = f"{row['name']} on {names(row['node'])} is down: {details}"
+        yield Fault(text, unprotected_text.describe_remedy(row, names.by_id), subject=row["name"])
+    if rest := down[LEFT_BEHIND_MOST:]:
+        text = f"more VMs are down, and not protected: {unprotected_text.join_names(rest)}"
+        yield Fault(text, LIST, subject=vm_text.format_count(len(rest)))
+
+
+def unprotected_rows(answers: Answers) -> list[UnprotectedRow]:
+    return answers["vms"].get("others", unprotected_text.NONE)["vms"] if "vms" in answers else []
+
+
+@rule(
     "vms-held-up",
-    WARNING,
+    ERROR,
     meaning="A start has failed, or waits for a lock, a volume or a commit.",
     remedy="See [VMs](docs/guide/troubleshooting.md#a-vm-does-not-start).",
 )
 def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-held-up"):
-        yield _group_fault(group, names, "slow to start")
+        has_failed = any(vm["troubles"] for vm in group["vms"])
+        yield _group_fault(group, names, "down, and being retried" if has_failed else "down, and waiting to start")
 
 
 @rule(
@@ -181,7 +209,7 @@ def _vms_left(answers: Answers, names: Names) -> Iterator[Fault]:
 )
 def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups_with_problem(answers, "vms-unprotected"):
-        yield _group_fault(group, names, "not protected")
+        yield _group_fault(group, names, NOT_PROTECTED)
 
 
 @rule(
@@ -276,21 +304,25 @@ def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
 
 def count_unprotected(answers: Answers) -> int:
     """Return how many VMs no other node would start: the running unmanaged VMs, and the pinned VMs."""
-    unmanaged = answers["vms"]["unprotected"] if "vms" in answers else 0
+    running = answers["vms"]["unprotected"] if "vms" in answers else 0
     pinned = answers["tolerance"]["pinned"] if "tolerance" in answers else []
-    return unmanaged + len(pinned)
+    return running + len(pinned)
 
 
 def unknown_vm_lines(answers: Answers) -> list[str]:
     """Return where `count_unprotected` may miss VMs. That is no problem of its own: the absent or silent node has one."""
-    found = answers["vms"]["unprotected_by_node"] if "vms" in answers else []
+    if "vms" not in answers:
+        return []
+    found = answers["vms"]["unprotected_by_node"]
+    if "others" in answers["vms"]:  # an absent node is listed as it was last seen
+        found = [each for each in found if each["unknown"] != "absent" or each["node"] in answers["vms"]["others"]["unlisted"]]
     return list(vm_text.unknown_vm_lines(found, Names(answers).by_id))
 
 
 @rule(
     "vms-unmanaged",
     NOTE,
-    meaning="Running VMs are [not managed](docs/guide/vms.md#exclude-a-vm), so the cluster neither restarts nor moves them.",
+    meaning="Running VMs are [not protected](docs/guide/vms.md#exclude-a-vm): the cluster neither restarts nor moves them.",
     remedy="`corolistener vm list` says why. Shut them down before you reboot their host.",
 )
 def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -302,17 +334,19 @@ def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
     if not headline:  # an older daemon only counts them
         headline = f"{vm_text.format_count(count)} {'is' if count == 1 else 'are'} not protected"
     named = [vm for each in found for vm in each["vms"]]
-    text = f"{headline}: the cluster neither restarts nor moves an unmanaged VM"
+    text = f"{headline}: the cluster neither restarts nor moves such a VM"
     if count == len(named) == 1:
-        text += f" ({named[0]['why']})"
-    remedy = LIST if count == len(named) else f"{LIST} on each node"
-    yield Fault(text, remedy, subject=vm_text.format_count(count))
+        text += f" ({unmanaged.describe_reason(named[0]['why'])})"
+    yield Fault(text, LIST, subject=vm_text.format_count(count))
 
 
 @rule(
-    "vms-pinned", NOTE, meaning="VMs are not covered by the promise of a failover.", remedy="See `corolistener plan --any 1`."
+    "vms-pinned",
+    NOTE,
+    meaning="VMs are not protected, because no other node may take them.",
+    remedy="See `corolistener plan --any 1`.",
 )
 def _vms_pinned(answers: Answers, names: Names) -> Iterator[Fault]:
     if pinned := answers["tolerance"]["pinned"] if "tolerance" in answers else []:
-        text = f"{vm_text.join_words(pinned, vm_text.NAMED_MOST)} cannot fail over"
+        text = f"{vm_text.join_words(pinned, vm_text.NAMED_MOST)} {'is' if len(pinned) == 1 else 'are'} not protected"
         yield Fault(text, "`corolistener plan --any 1` says why", subject=vm_text.format_count(len(pinned)))

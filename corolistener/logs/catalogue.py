@@ -1017,6 +1017,12 @@ CATALOGUE: dict[str, Entry] = {
         "Migrate it back, or run `corolistener vm forget NAME` and start it only on its new host.",
         fields=("vm",),
     ),
+    "vm-left-behind": Entry(
+        WARNING,
+        "A VM that is not protected has gone down with its host. Nothing starts it.",
+        "When the host is back, run `virsh start NAME` there. `corolistener vm dismiss NAME` accepts that it stays down.",
+        fields=("vm", "node", "why"),
+    ),
     "vm-frozen": Entry(
         WARNING,
         "It is not clear which instance of a VM is the valid one. The cluster changes no instance until an operator decides.",
@@ -1147,6 +1153,12 @@ CATALOGUE: dict[str, Entry] = {
     "vm-started": Entry(INFO, "A VM has started on this node.", fields=("vm", "generation")),
     "vm-state-kept": Entry(
         INFO, "Outdated state files of a VM were replaced or removed. This archive has them.", fields=("vm", "path")
+    ),
+    "vm-stays-down": Entry(
+        WARNING,
+        "A VM that is not protected has crashed. Nothing starts it.",
+        "Check the VM's log in /var/log/libvirt. Start it with `virsh start NAME`, or run `corolistener vm dismiss NAME`.",
+        fields=("vm", "node", "why"),
     ),
     "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
     "vm-suspended": Entry(INFO, "A VM is suspended.", fields=("vm", "generation")),

@@ -4,19 +4,20 @@ A tone is `ok`, `idle`, `warn` or `bad`. Each has its own colour and its own sym
 """
 
 import shlex
-from collections import defaultdict
+from collections import Counter, defaultdict
 from typing import NamedTuple
 from urllib.parse import quote, urlencode
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Vm
+from corolistener.answers.vms import UnprotectedRow, Vm
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.problems import node_problem_level
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import NodeFacts, cluster_and_node_facts
 from corolistener.monitor.snapshot import Snapshot
-from corolistener.text import node_text, vm_text
+from corolistener.text import node_text, vm_table, vm_text
+from corolistener.text.vm_table import Line
 
 TONES = ("bad", "warn", "ok", "idle")
 """The most urgent tone is first."""
@@ -26,12 +27,14 @@ COCKPIT_PORT = 9090
 
 
 class VmRow(NamedTuple):
-    """A VM with its state in one word, and the sentences about its problems."""
+    """A VM with its state in one word, and the sentences about its problems. `vm` is None unless the VM is managed."""
 
-    vm: Vm
+    vm: Vm | None
+    line: Line
     state: str
     tone: str
     reasons: tuple[str, ...]
+    needs_attention: bool
 
 
 class Fleet:
@@ -40,13 +43,16 @@ class Fleet:
     def __init__(self, snapshot: Snapshot) -> None:
         names = vm_text.node_names(snapshot.carriers.values())
         self.revision = snapshot.revision
-        self.rows = sorted((vm_row(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
-        self.troubled = [row for row in self.rows if level_of_vm(row.vm) or (row.reasons and row.vm["on"])]
+        rows = [vm_row(vm, names) for vm in snapshot.vms.values()]
+        rows += [unprotected_row(each, names) for each in snapshot.others["vms"]]
+        self.rows = sorted(rows, key=lambda row: (TONES.index(row.tone), row.line.name))
+        self.troubled = [row for row in self.rows if row.needs_attention]
+        self.states = Counter(row.state for row in self.rows)
         self.tones = {row.state: row.tone for row in reversed(self.rows)}
         """The most urgent tone among the VMs in each state."""
         self.on = defaultdict[int, list[VmRow]](list)
         for row in self.rows:
-            self.on[row.vm["node"]].append(row)
+            self.on[row.line.node].append(row)
 
 
 def vm_row(vm: Vm, names: dict[int, str]) -> VmRow:
@@ -56,7 +62,15 @@ def vm_row(vm: Vm, names: dict[int, str]) -> VmRow:
     if not reasons and state == "in-doubt":
         reasons = (vm_text.IN_DOUBT,)
     level = level_of_vm(vm)
-    return VmRow(vm, state, LEVELS[level] if level or state == "running" else "idle", reasons)
+    tone = LEVELS[level] if level or state == "running" else "idle"
+    return VmRow(vm, vm_table.line_of_managed(vm, names), state, tone, reasons, bool(level or (reasons and vm["on"])))
+
+
+def unprotected_row(found: UnprotectedRow, names: dict[int, str]) -> VmRow:
+    line = vm_table.line_of_unprotected(found, names)
+    state = {"paused": "suspended", "saved": "off"}.get(line.state, line.state)
+    tone = {"down": "bad", "in-doubt": "warn", "running": "ok"}.get(state, "idle")
+    return VmRow(None, line, state, tone, (line.note,), bool(found["down"]))
 
 
 class NodeRow(NamedTuple):

@@ -15,7 +15,7 @@ from corolistener.answers.status import Status
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import healthy_duties
 from corolistener.diagnosis.verdict import judge_cluster
-from corolistener.diagnosis.vms import count_unprotected
+from corolistener.diagnosis.vms import count_unprotected, unknown_vm_lines
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
@@ -28,6 +28,7 @@ from corolistener.text import (
     incident_text,
     mirror_text,
     render,
+    unprotected_text,
     vm_text,
     why_text,
 )
@@ -111,12 +112,12 @@ class View:
     async def vms(self) -> Data:
         part, state = self.query_parameter("name").strip().casefold(), self.query_parameter("state")
         rows = self.fleet.troubled if state == "troubled" else [row for row in self.fleet.rows if state in ("", row.state)]
-        return {"paged": self._paginate([row for row in rows if part in row.vm["name"].casefold()])}
+        return {"paged": self._paginate([row for row in rows if part in row.line.name.casefold()])}
 
     async def vm(self) -> Data:
         name = self.query_parameter("name")
         if (vm := self.snapshot.vms.get(name)) is None:
-            raise Missing(f"No managed VM is named {name!r}." if self.snapshot.listed else "The VMs are still being fetched.")
+            raise Missing(f"No protected VM is named {name!r}." if self.snapshot.listed else "The VMs are still being fetched.")
         plan, explained, decision, events = await asyncio.gather(
             self._ask_daemon("plan", {"lose": [vm["node"]]}, self.snapshot.revision),
             self._ask_daemon("vms", {"names": [name], "explain": True}, self.snapshot.revision),
@@ -217,9 +218,10 @@ class Pages:
             lstrip_blocks=True,
         )
         texts = (database_text, event_text, health_text, history_text, incident_text, mirror_text, render, vm_text, why_text)
-        self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in (*texts, cluster)}
+        self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in (*texts, unprotected_text, cluster)}
         self._templates.globals |= {"edition": edition, "in_cockpit": in_cockpit, "Picture": Picture}
         self._templates.globals |= {"count_unprotected": count_unprotected, "judge_cluster": judge_cluster}
+        self._templates.globals["unknown_vm_lines"] = unknown_vm_lines
         self._templates.filters |= {
             "said": _mark_up_commands,
             "ago": _format_age,

@@ -20,13 +20,13 @@ from corolistener.answers.losses import Tolerance
 from corolistener.answers.members import Info
 from corolistener.answers.statistics import Statistics
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Carrier, Failover, Unmanaged, Unprotected, Vm, VmCounts
+from corolistener.answers.vms import Carrier, Failover, Unprotected, UnprotectedRows, Vm, VmCounts
 from corolistener.client import ClientError, aio
 from corolistener.diagnosis.problems import find_problems, vm_counts
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
-from corolistener.text import tolerance, vm_text
+from corolistener.text import tolerance, unprotected_text, vm_text
 
 POLL_S, STALE_S = 1.0, 4.0
 RENEW_S = 120.0
@@ -71,7 +71,6 @@ class Snapshot:
     listed: bool = False
     vms: Mapping[str, Vm] = field(default_factory=dict)
     carriers: Mapping[int, Carrier] = field(default_factory=dict)
-    unmanaged: Sequence[Unmanaged] = ()
     states: Mapping[str, int] = field(default_factory=dict)
     revision: int = 0
     tolerance: Tolerance | None = None
@@ -91,6 +90,11 @@ class Snapshot:
     @property
     def unprotected_by_node(self) -> Sequence[Unprotected]:
         return self.summary["unprotected_by_node"] if self.summary is not None else ()
+
+    @property
+    def others(self) -> UnprotectedRows:
+        """The VMs that are not managed."""
+        return self.summary.get("others", unprotected_text.NONE) if self.summary is not None else unprotected_text.NONE
 
     @property
     def age_s(self) -> float:
@@ -204,7 +208,7 @@ class Watcher:
         everything = self._record_basis("_refresh_vms", (debts, standing))
         if self._record_basis("ledger", self._revision) or everything:
             outdated = None if everything else self._outdated_vms(news.get("changed"))
-            await self._fetch_vm_list(daemon, outdated, status["node"]["id"])
+            await self._fetch_vm_list(daemon, outdated)
 
     def _outdated_vms(self, changed: list[str] | None) -> set[str] | None:
         """Return the VMs to fetch, or None for all. Why a VM does not run can depend on any other VM."""
@@ -212,7 +216,7 @@ class Watcher:
         names = {*(changed or ()), *unwell}
         return names if changed is not None and len(names) <= NAMES_MOST else None
 
-    async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None, me: int) -> None:
+    async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None) -> None:
         # The daemon ignores `revision`. It keeps a cached answer from before the change from being returned.
         asked: dict[str, object] = {"most": PAGE, "revision": self._revision}
         vms, before = dict[str, Vm](), self.snapshot.vms
@@ -229,14 +233,16 @@ class Watcher:
                 break
             page = await daemon.request("vms", asked | {"after": page["more"]})
         summary = await daemon.request("vms", {"most": 0})
+        counts = vm_counts(summary)
+        with contextlib.suppress(RequestRefused):  # a daemon of 0.8.0
+            counts["others"] = await daemon.request("unprotected-vms", {"revision": self._revision})
         if names is None:
             self._forecast_at = 0.0
         self._update_snapshot(
-            summary=vm_counts(summary),
+            summary=counts,
             listed=True,
             vms=dict(sorted(vms.items())),
             carriers={each["id"]: each for each in summary["nodes"]},
-            unmanaged=vm_text.list_unmanaged(summary["unmanaged"], summary["unprotected_by_node"], me),
             states=Counter(map(vm_text.state_word, vms.values())),
             revision=self.snapshot.revision + 1,
         )

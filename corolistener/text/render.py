@@ -135,9 +135,9 @@ NOT_STARTED = {
 """The text for each reason why no node starts a VM that should run (core/status/vm_states)."""
 OWED = {
     **NOT_STARTED,
-    "unkept": "running, but no other node could start it: its definition cannot be stored",
-    "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
-    "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
+    "unkept": "not protected, because its definition cannot be stored",
+    "bound": "not protected, because the other nodes do not meet its requirements",
+    "unplaced": "suspended because its node had no lease, and not protected yet: run `virsh resume` on that node",
 }
 """The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vm_states)."""
 DISARMED = {
@@ -175,6 +175,18 @@ GAPS = {
     "mirror-behind": "VMs would have no disk, because a mirror has no current copy apart from that on NODES",
 }
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
+WITHOUT_GAP = {
+    "disarmed": "after `corolistener arm`",
+    "panic": "after `corolistener recover`",
+    "no-quorum": "with a quorum",
+    "no-device": "with a quorum",
+    "no-arbiter": "with the heartbeat disk's vote",
+    "no-agent": "with fencing",
+    "no-proof": "with fencing",
+    "image-locks": "without these locks",
+    "not-known-yet": "if they can",
+}
+"""The condition under which a plan holds, for the usual obstacles."""
 NOT_SURVIVED = {
     "no": "not all VMs would survive",
     "not-known-yet": "it is not known yet whether all VMs would survive",

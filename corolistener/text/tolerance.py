@@ -75,7 +75,7 @@ def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
 def report_lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
     """Yield the output of `plan --any`. The verdict is the last line."""
     if found["pinned"]:
-        yield "pinned, and only counted as load:"
+        yield "not protected, and only counted as load:"
         rows = [
             (
                 each["vm"],
@@ -107,9 +107,8 @@ def _verdict_line(found: AnyLosses) -> str:
     loss = format_loss_of(found["any"])
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
-        other = "other " if found["pinned"] else ""
-        managed = "managed " if found["unprotected_by_node"] else ""
-        return f"yes: the {other}{managed}VMs survive {loss} ({how})"
+        protected = "protected " if found["pinned"] or found["unprotected_by_node"] else ""
+        return f"yes: the {protected}VMs survive {loss} ({how})"
     refusal = _classify_refusal(found)
     if refusal == "not-known-yet":
         return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"

@@ -15,14 +15,13 @@ from corolistener.answers.vms import (
     Placement,
     Refusal,
     Stall,
-    Unmanaged,
     Unprotected,
+    UnprotectedVm,
     Vm,
-    VmList,
 )
 from corolistener.core.model.preference_limits import FAILURES_MOST
-from corolistener.core.placement.obstacles import format_refusal_tuples
-from corolistener.core.protocol import commands
+from corolistener.core.placement.obstacles import MORE_MEMORY, Obstacle, describe_need, format_refusal_tuples
+from corolistener.core.protocol import commands, unmanaged
 from corolistener.text import failover_time, hold_text, render
 from corolistener.wire.control.arguments import replace_control_characters
 
@@ -83,6 +82,10 @@ def display_state(vm: Vm) -> str:
     """Return the state for a reader. For counts and metrics, a sleeping guest runs, and a VM that has left is off."""
     if vm.get("left") and vm["state"] == "none":
         return "left"
+    if vm.get("saved") and state_word(vm) == "off":
+        return "saved"
+    if vm["pause"] == "user":
+        return "paused"
     return "asleep" if vm["asleep"] else state_word(vm)
 
 
@@ -122,15 +125,13 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     if vm["state"] == "held":
         yield hold_text.OF_VM
     if (pause := vm["pause"]) and not is_switching_over(vm):
-        yield f"suspended: {_fill_in_vm(PAUSES.get(pause, pause), vm)}"
+        yield f"{'paused' if pause == 'user' else 'suspended:'} {_fill_in_vm(PAUSES.get(pause, pause), vm)}"
     yield from _power_notes(vm)
     yield from _boot_notes(vm)
     if problem := vm["storage_problem"]:
         yield problem
     if vm["frozen"]:
         yield f"in conflict: it {vm['frozen']}"
-    if vm["unmanaged"]:
-        yield f"not in our care any more: {vm['unmanaged']}"
     for other in vm["others"]:
         yield f"{node_name(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
@@ -143,7 +144,10 @@ def describe_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
         to = node_name(names, vm["to"])
         yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"
     yield from _node_problems(vm, names)
-    yield from _relocation_problems(vm)
+    if why := why_unprotected(vm):
+        yield f"not protected, because {why}"
+    elif unkept := vm["unkept"]:
+        yield f"another node would start it from an older definition: its definition cannot be stored: {unkept}"
     yield from _placement_problems(vm, names)
 
 
@@ -213,15 +217,19 @@ def _destroy_advice(vm: Vm, instance: Instance) -> str:
     return f"; there, `{commands.virsh_command('destroy', vm['name'])}` ends that instance"
 
 
-def _relocation_problems(vm: Vm) -> Iterator[str]:
-    """Yield the reasons why the VM, as currently defined, cannot start on another node."""
-    if unkept := vm["unkept"]:
-        elsewhere = "another node would start it from an older definition" if vm["definition"] else "cannot fail over"
-        yield f"{elsewhere}: its definition cannot be stored: {unkept}"
-    if bound := vm["bound"]:
-        yield f"cannot fail over: no other node has {bound}"
+def why_unprotected(vm: Vm) -> str:
+    """Return the first reason why no other node would start this managed VM, or ''."""
+    if vm["unmanaged"]:
+        return unmanaged.describe_reason(vm["unmanaged"])
+    if vm["unkept"] and not vm["definition"]:
+        return f"its definition cannot be stored: {vm['unkept']}"
+    if vm["bound"] and not (vm.get("saved") and not vm["on"]):
+        return f"no other node has {describe_need(vm['bound'])}"
     if vm["local"]:
-        yield "cannot fail over: no other node can access " + ", ".join(vm["local"])
+        return f"no other node can access {', '.join(vm['local'])}"
+    if vm["nodes"] is not None and set(vm["nodes"]) <= {vm["node"]}:
+        return "it may run on no other node"
+    return ""
 
 
 def explain_why_down(vm: Vm) -> str:
@@ -231,7 +239,12 @@ def explain_why_down(vm: Vm) -> str:
         words += f"; its fence agent failed: {vm['agent_said']}"
     if vm["witness"]:
         words += f"; its fence agent waits: {vm['witness']}"
-    return f"{words}: {describe_refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
+    if vm["why"] != "no-room":
+        return words
+    words += f": {describe_refusals(vm['refusals'])}"
+    if any(each["obstacle"] == Obstacle.MEMORY.value for each in vm["refusals"]):
+        words += f"; {MORE_MEMORY}"
+    return words
 
 
 def status_line(vm: Vm, names: dict[int, str]) -> str:
@@ -241,7 +254,7 @@ def status_line(vm: Vm, names: dict[int, str]) -> str:
 
 
 UNKNOWN_VMS = {"absent": "not a member", "unlisted": "no current list from the hypervisor"}
-"""The text for each reason why the unmanaged VMs of a node are unknown."""
+"""The text for each reason why the unprotected VMs of a node are unknown."""
 
 
 def join_unprotected(found: Unprotected, most: int = NAMED_MOST) -> str:
@@ -270,7 +283,7 @@ def unknown_vm_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Ite
     """Yield which nodes may have unmanaged VMs that are not listed, in one line for each reason."""
     for why in sorted({each["unknown"] for each in found} - {""}):
         nodes = join_words([node_name(names, each["node"]) for each in found if each["unknown"] == why], NAMED_MOST)
-        yield f"unmanaged VMs cannot be listed for {nodes} ({render.describe(UNKNOWN_VMS, why)})"
+        yield f"VMs that are not protected cannot be listed for {nodes} ({render.describe(UNKNOWN_VMS, why)})"
 
 
 def unprotected_lines(found: Sequence[Unprotected], names: dict[int, str]) -> Iterator[str]:
@@ -280,39 +293,6 @@ def unprotected_lines(found: Sequence[Unprotected], names: dict[int, str]) -> It
     yield from unknown_vm_lines(found, names)
 
 
-def list_unmanaged(unmanaged: Sequence[Unmanaged], found: Sequence[Unprotected], me: int) -> list[Unmanaged]:
-    """Return the unmanaged VMs of the whole cluster, each once. `me` is the node that has answered."""
-    listed = {(each["node"] or me, each["name"]) for each in unmanaged}
-    rows = list(unmanaged)
-    for each in found:
-        node = each["node"]
-        rows += [Unmanaged(name=vm["name"], why=vm["why"], node=node) for vm in each["vms"] if (node, vm["name"]) not in listed]
-    return rows
-
-
-def unlisted_vm_lines(found: Sequence[Unprotected], names: dict[int, str], me: int) -> Iterator[str]:
-    """Yield which unmanaged VMs are missing from `list_unmanaged`."""
-    for each in found:
-        if each["node"] != me and (rest := each["count"] - len(each["vms"])):
-            node = node_name(names, each["node"])
-            yield f"not listed, and not protected: {format_count(rest)} on {node}; run `corolistener vm list` there"
-    yield from unknown_vm_lines(found, names)
-
-
-def table_lines(answer: VmList) -> Iterator[str]:
-    """Yield one line per managed VM, then one line per unmanaged VM."""
-    names = node_names(answer["nodes"])
-    rows = [("name", "node", "state", "gen", "memory", "priority", "")]
-    for vm in answer["vms"]:
-        node, size = node_name(names, vm["node"]), format_mib(vm["memory_mib"])
-        told = "; ".join(describe_problems(vm, names))
-        rows.append((vm["name"], node, display_state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
-    for each in answer["unmanaged"]:
-        node = "here" if each["node"] is None else node_name(names, each["node"])
-        rows.append((each["name"], node, "unmanaged", "-", "-", "-", each["why"]))
-    return render.table(rows)
-
-
 def labelled_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for everything known about one VM."""
     yield "name", vm["name"]
@@ -320,6 +300,7 @@ def labelled_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     yield "state", display_state(vm) + ("" if vm["on"] else ", marked as off")
     for reason in describe_problems(vm, names):
         yield "reason", reason
+    yield "protected", "no" if why_unprotected(vm) else "yes"
     yield "generation", str(vm["generation"])
     yield "priority", f"{vm['priority']}, start order {vm['order']}"
     if vm["boot_wait_s"]:
@@ -334,7 +315,7 @@ def labelled_facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     yield from _preference_facts(vm, names)
     yield from (("network", line) for line in _network_lines(vm, names))
     for each in vm["lacks"]:
-        yield "cannot start", f"on {node_name(names, each['node'])} without {each['need']}"
+        yield "cannot start", f"on {node_name(names, each['node'])} without {describe_need(each['need'])}"
     for instance in vm["instances"]:
         yield "instance", f"{instance['state']} on {node_name(names, instance['node'])}, generation {instance['generation']}"
     if vm["definition"]:
@@ -440,7 +421,7 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], node_name(names, each["from"]), f"in conflict: it {each['why']}") for each in answer["frozen"]]
     for left in answer["unprotected_by_node"]:
-        stay += [(each["name"], node_name(names, left["node"]), f"unmanaged: {each['why']}") for each in left["vms"]]
+        stay += [(each["name"], node_name(names, left["node"]), _describe_unprotected_vm(each)) for each in left["vms"]]
     if stay:
         if len(rows) > 1:
             yield ""
@@ -450,13 +431,23 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     yield "; ".join([_forecast_verdict(answer, gaps, without), *unprotected_lines(answer["unprotected_by_node"], names)])
 
 
+def _describe_unprotected_vm(vm: UnprotectedVm) -> str:
+    return f"not protected, because {unmanaged.describe_reason(vm['why'])}"
+
+
+def describe_mended_gaps(gaps: Sequence[Gap]) -> str:
+    """Return the condition under which a plan holds, such as `with fencing`."""
+    conditions = dict.fromkeys(render.WITHOUT_GAP.get(each["why"], "after that repair") for each in gaps)
+    return " and ".join(conditions)
+
+
 def _forecast_verdict(answer: Forecast, gaps: list[Gap], without: str) -> str:
     """Return the last line of a forecast: how many VMs would move. The placements assume that the gaps are mended, except for a
     stale copy. The refusals do not: the repair of a gap, such as the return of a node, may end them too."""
     stale = any(each["why"] == "mirror-behind" for each in gaps)
     placed = len(answer["placements"])
     if gaps and not stale and (placed or not answer["owed"]):
-        without = "once that is mended"
+        without = describe_mended_gaps(gaps)
     unprotected = sum(each["count"] for each in answer["unprotected_by_node"])
     if every := placed + len(answer["owed"]) + len(answer["frozen"]) + unprotected:
         return f"{without}, {placed} of {format_count(every)} would go to other nodes"

@@ -31,7 +31,10 @@ def too_old(level: int) -> str:
 
 
 def disk_heartbeat_lines(node: Node) -> list[str]:
-    return [f"on the heartbeat disk: {render.describe(render.ON_DISK, node['disk'])}"] if "disk" in node else []
+    """Return what the heartbeat disk shows. A heartbeat counts as moving for some seconds, so a proof overrules it."""
+    if "disk" not in node or node.get("farewell") or node.get("proof"):
+        return []
+    return [f"on the heartbeat disk: {render.describe(render.ON_DISK, node['disk'])}"]
 
 
 def describe_master_obstacles(node: NodeFacts) -> str:

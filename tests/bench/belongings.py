@@ -45,7 +45,7 @@ class UefiWorld(VmWorld):
 
     def cared_for(self, *names: str) -> None:
         super().cared_for(*names)
-        wait_for(lambda: "cannot fail over" not in self.node(1).cli("vm", "list").stdout, "the VMs are copied", LIMIT_S, 0.5)
+        wait_for(lambda: "not protected" not in self.node(1).cli("vm", "list").stdout, "the VMs are copied", LIMIT_S, 0.5)
 
 
 def figures(rounds: int, seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:

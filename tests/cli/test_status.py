@@ -21,12 +21,12 @@ from .conftest import Type
 SETTLED = """\
 No fault, but this node cannot tell whether the VMs would fail over
 
-cluster:      VMmanager, quorate; 3 of 3 nodes are members
+cluster:      VMmanager; 3 of 3 nodes
 cloud IP:     172.31.224.70/32 on vmbr0, held here
 service:      running, lock files: service, relocated
 
-node  address        state   managed VMs
-n7    172.31.224.72  online  -            master, this node
+node  address        state   VMs
+n7    172.31.224.72  online  -    master, this node
 n9    172.31.224.74  online  -
 n13   172.31.224.80  online  -
 """
@@ -78,7 +78,7 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
         config={"version": 3, "sha256": "9f" * 32, "rewriting": "offered"},
         bad_messages=4,
     )
-    assert facts["cluster"] == "VMmanager, NOT quorate; 3 of 3 nodes are members"
+    assert facts["cluster"] == "VMmanager; NO quorum, with 3 of 3 nodes"
     assert (facts["role"], facts["ring"], facts["lease"]) == ("no master", "none, epoch 24.0", "none")
     assert "stopped making decisions" in facts["daemon-broken"]
     assert (facts["cloud IP"], facts["service"]) == ("none is configured", "in-doubt, lock files: none")

@@ -10,6 +10,7 @@ from corolistener.core.status.vms import Selection
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import vm_counts
 from corolistener.sim.runs.script import Teller
+from corolistener.text import unprotected_text
 from corolistener.wire.control.older import fill_missing_keys
 
 NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
@@ -29,6 +30,16 @@ DEBT = {
     "agent_said": "no route",
 }
 FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}
+LEFT_BEHIND = {
+    "name": "shop",
+    "uuid": "u",
+    "node": 2,
+    "state": "off",
+    "current": True,
+    "down": "host",
+    "why": "",
+    "memory_mib": 1,
+}
 UNMANAGED = {"node": 3, "count": 1, "vms": [{"name": "shop", "why": "its disk is local"}], "unknown": ""}
 HELD = {"nodes.2.member": False, "nodes.2.held": True}
 AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
@@ -168,6 +179,7 @@ EXAMPLES = {
     "reserve-too-small": {"tolerance.any": 0},
     "vms-starting": vms("starting"),
     "vms-unmanaged": {"vms.unprotected": 1, "vms.unprotected_by_node": [UNMANAGED]},
+    "vms-left-behind": {"vms.others": unprotected_text.NONE | {"vms": [LEFT_BEHIND]}},
     "vms-pinned": {"tolerance.pinned": ["web"]},
 }
 

@@ -149,7 +149,7 @@ def test_each_code_has_its_remedy_in_the_manual():
 
 def test_no_loss_is_tolerated_if_no_vm_can_fail_over():
     given = answers("vms-pinned")["tolerance"]
-    assert status.describe_tolerance(given, 1) == "the loss of any node, except for 1 VM that cannot fail over"
+    assert status.describe_tolerance(given, 1) == "the loss of any node, except for 1 VM that is not protected"
     assert status.describe_tolerance(given | {"covered": 0}, 1).startswith("no loss")
 
 

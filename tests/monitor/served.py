@@ -45,7 +45,7 @@ class Recorded(Scene):
 
     def serve(self, sessions: Sessions) -> None:
         super().serve(sessions)
-        self.past = Past(self.node, sessions)
+        self.past = Past(self.node, sessions, int)
         for verb, handler in list(sessions.handlers.items()):
             sessions.handlers[verb] = lambda request, handler=handler: self.asked.update([request.verb]) or handler(request)
 

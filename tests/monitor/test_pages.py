@@ -36,11 +36,13 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
         web.shows("/", "No fault, but shop on n3 is not protected", "except for 1 VM")
         web.shows("/plan?lose=3", "1 VM would stay down", "shop on n3 is not protected")
         web.shows("/node?id=3", "shop on n3 is not protected")
-        web.shows("/vms", "Not managed: 1", "shop")
+        web.shows("/vms", "shop", "not protected")
         assert re.search(r'node_vms_unmanaged.*node="n3". 1.0', web.get("/metrics").body)
         cluster.play("kill n3", "advance 30s")
-        for path in ("/", "/plan?lose=3", "/node?id=3", "/vms"):
-            web.shows(path, "unmanaged VMs cannot be listed for n3")
+        web.shows("/", "shop on n3 is down")
+        web.shows("/plan?lose=3", "cannot be listed for n3")
+        for path in ("/node?id=3", "/vms"):
+            web.shows(path, "shop", "it was running when n3 was last seen")
 
 
 def test_the_mirrors_are_listed_with_their_copies(tmp_path: Path) -> None:
@@ -89,7 +91,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             assert "phase" not in web.shows("/events", "web is placed on").text
             web.shows("/events?show=all&text=phase", "phase settled")
             cluster.play("vm suspend big on n2", "advance 1s")  # no change of the ledger
-            web.shows("/vms", "suspended: by its user")
+            web.shows("/vms", "paused by its user")
             cluster.play("kill n3", "advance 10s")
             for path in (*NAMED, "/vm?name=web", "/events", "/incidents", f"/{link}"):
                 web.shows(path, "This node has no quorum", "what it last knew")

@@ -84,7 +84,7 @@ def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
 def test_an_unmanaged_vm_keeps_the_hold(story):
     site = Site()
     site.play("vm create managed on n3", "advance 3s", *story, "advance 90s")
-    assert "it may have unmanaged VMs" in told(site)
+    assert "it may have VMs that are not protected" in told(site)
     assert not site.off()
 
 

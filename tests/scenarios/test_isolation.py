@@ -250,7 +250,7 @@ def test_the_switch_fails_during_a_start():
     ("nodes", "step", "why"),
     [
         (PAIR, "vm create db on n2 storage=other", "db has a storage that cannot be blocked"),
-        (PAIR, "fault vm-let-go n2 v2", "the unmanaged VM v2"),
+        (PAIR, "fault vm-let-go n2 v2", "v2, which is not protected"),
         ("nodes 3", "advance 1s", "without a heartbeat disk"),
     ],
 )

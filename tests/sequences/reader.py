@@ -7,6 +7,7 @@ from corolistener.answers.members import Info
 from corolistener.cli import status
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis.problems import fetch_diagnosis
+from corolistener.text import unprotected_text
 from corolistener.wire.control.layout import build_layout_answer
 from corolistener.wire.control.older import fill_missing_keys
 
@@ -31,6 +32,7 @@ def diagnosis_of(daemon):
     verbs = {
         "status": lambda: core.status(daemon.now()),
         "vms": lambda: core.list_vms(Selection(most=0)),
+        "unprotected-vms": lambda: unprotected_text.NONE,
         "info": lambda: fill_missing_keys(Info, {}),
         "failover": core.failover_survey,
         "layout": lambda: build_layout_answer(core),

@@ -33,14 +33,14 @@ def test_the_plan_names_the_worst_case_and_the_pinned_vms(typed: Type, scene: Sc
     scene.play("vm create dongle on n3 memory=2G nodes=n3", "settle")
     assert typed("plan", "--any", "1") == (
         0,
-        "pinned, and only counted as load:\n"
+        "not protected, and only counted as load:\n"
         "vm      on  why\n"
         "dongle  n3  it may not run there (2 nodes)\n\n"
         "worst case: n2 is lost; 14 GiB would stay free\n"
-        "yes: the other VMs survive the loss of any node (the search was exhaustive)\n",
+        "yes: the protected VMs survive the loss of any node (the search was exhaustive)\n",
         "",
     )
-    assert "note:         dongle cannot fail over [vms-pinned]" in typed("status").out
+    assert "note:         dongle is not protected [vms-pinned]" in typed("status").out
     done = typed("plan", "--any", "2")
     assert (done.status, "would have no quorum" in done.out) == (1, True)
     assert done.out.endswith("no: the cluster does not survive the loss of any 2 nodes (the search was exhaustive)\n")
@@ -74,7 +74,7 @@ def test_a_search_that_is_too_large_says_so(typed: Type, scene: Scene, monkeypat
 
 def test_a_start_is_refused_until_the_operator_overrides(typed: Type, scene: Scene, root: Path) -> None:
     (root / "corosync.conf").write_text(CONF)
-    assert "tolerates:    the loss of any node\nload:         50 % of the memory" in typed("status").out
+    assert "tolerates:    the loss of any node\nload:         if one host fails, the VMs need 50 %" in typed("status").out
     assert checked(typed) == ["ok"]
     done = typed("vm", "start", "spare")
     assert done == (1, "", f"corolistener: spare is not started: {LOSES}; --overcommit does it anyway\n")

@@ -57,7 +57,7 @@ def test_a_vm_stays_or_goes_for_a_reason(typed: Type, scene: Scene) -> None:
     scene.play("vm create big memory=10G on n1", "vm create huge memory=10G on n2", "settle")
     assert said(typed, "vm", "db")[1] == "without n3, no node could start it: not enough memory (2 nodes)"
     assert said(typed, "vm", "db")[2] == "  n1 can take it as soon as 2048 MiB more memory is free there"
-    assert "no managed VM is named 'd'" in typed("why", "vm", "d").err
+    assert "no VM is named 'd'" in typed("why", "vm", "d").err
 
 
 def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
@@ -67,7 +67,7 @@ def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
     scene.play("daemon-kill n3", "advance 2s")
     assert said(typed, "node", "n3") == [
         "n3 is in corosync's ring, but its corolistener does not run",
-        "unmanaged VMs cannot be listed for n3 (not a member)",
+        "VMs that are not protected cannot be listed for n3 (not a member)",
     ]
 
 

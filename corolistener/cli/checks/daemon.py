@@ -3,10 +3,12 @@
 import hashlib
 import os
 from collections.abc import Iterator
+from pathlib import Path
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.cli.checks import disk, xapi
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.client import ClientError, connect_to_read
 from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import describe_problem, healthy_duties
@@ -95,11 +97,23 @@ def _is_local_conf_in_force(found: Found) -> bool:
     return hashlib.sha256(found.document.to_bytes()).hexdigest() == found.status["file"]["sha256"]
 
 
+def _does_conf_still_differ(found: Found) -> bool:
+    """Compare once more. The cluster may have rewritten the file between the two reads, as it does just after a join."""
+    try:
+        with connect_to_read(found.settings.paths.run) as daemon:
+            before = daemon.status()
+            checksum = hashlib.sha256(Path(found.settings.cluster.corosync_conf).read_bytes()).hexdigest()
+            after = daemon.status()
+    except (ClientError, OSError):
+        return True
+    return all(each["config"]["rewriting"] == "idle" and each["file"]["sha256"] != checksum for each in (before, after))
+
+
 def check_unapplied_edit(found: Found) -> Iterator[Finding]:
     """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path = found.settings.cluster.corosync_conf
     if found.status is None or found.document is None:
         return  # other checks report that
-    if not _is_local_conf_in_force(found):
+    if not _is_local_conf_in_force(found) and _does_conf_still_differ(found):
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
         yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.config_push_command(path)}` applies it to all nodes", path)

@@ -186,7 +186,7 @@ def _check_libvirt_guests(found: Found) -> Iterator[Finding]:
         if not libvirt_defaults.has_guests_drop_in():
             yield Finding(WARNING, "vms", f"libvirt-guests would shut managed VMs down too: {libvirt_defaults.COMMAND}")
     elif systemd.is_running() and systemd.knows_unit(libvirt_defaults.GUESTS):
-        text = "libvirt-guests is not enabled, so unmanaged VMs are killed when this host shuts down"
+        text = "libvirt-guests is not enabled, so VMs that are not protected are killed when this host shuts down"
         yield Finding(NOTE, "vms", f"{text}: {libvirt_defaults.COMMAND}")
 
 

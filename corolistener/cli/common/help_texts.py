@@ -69,6 +69,11 @@ HELP = {
         "protection, use `vm set NAME --manage no`.",
         ("vm forget web",),
     ),
+    "vm dismiss": Help(
+        "This touches no guest. A VM that is not protected is a problem after it has gone down with its host, or has crashed. "
+        "That problem also ends when the VM runs or is deleted.",
+        ("vm dismiss web",),
+    ),
     "mirror": Help(
         "Guests keep running. remove and discard destroy data, and ask first.",
         ("mirror list", "mirror create web 20G --from web.qcow2", "mirror grow --help"),

@@ -51,4 +51,4 @@ def restore_guests() -> None:
             *systemd.install_missing_files({Path("/etc/systemd/system", DROP_IN): Path(shipped_file_path(f"conf/{DROP_IN}"))})
         )
     if systemd.enable_and_start(GUESTS):
-        print("enabled libvirt-guests: it shuts the unmanaged VMs down with the host")
+        print("enabled libvirt-guests: it shuts the VMs that are not protected down with the host")

@@ -10,7 +10,7 @@ from corolistener.answers.mirrors import MirroredDisk
 from corolistener.answers.programs import Program
 from corolistener.answers.status import Database, FileVersion, RolledBack, Status
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
-from corolistener.answers.vms import Balance, Carrier, Plan, Refusal, Vm, VmList
+from corolistener.answers.vms import AllVms, Balance, Carrier, Plan, Refusal, Vm
 
 
 class Listing(Status):
@@ -231,7 +231,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
         ListedNode,
         f"{ARRAY} If the daemon does not respond, the objects have only id, name, address, priority and replication.",
     ),
-    "vm list": (VmList, OBJECT),
+    "vm list": (AllVms, OBJECT),
     "vm show": (Vm, OBJECT),
     "mirror list": (MirroredDisk, ARRAY),
     "drain": (DrainTable, f"{OBJECT} It needs --dry-run."),

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Any
 
 from corolistener.answers.changes import Changed
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Forecast, Vm, Vms
+from corolistener.answers.vms import Forecast, UnprotectedRow, Vm, Vms
 from corolistener.cli.common.parser import complain, did_you_mean
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.model.closed import REMEDIES, WORDS
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import saved, words
-from corolistener.text import hold_text, render, vm_text
+from corolistener.text import hold_text, render, unprotected_text, vm_text
 from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
@@ -388,20 +388,29 @@ def require_vm(config: str | None, name: str, action: str = "") -> Vm:
         if found is not None:
             return found
         known = fetch_vms(daemon)
-        listed = vm_text.list_unmanaged(known["unmanaged"], known["unprotected_by_node"], daemon.status()["node"]["id"])
-    one = next((each for each in listed if each["name"] == name), None)
-    if one is not None:
-        node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
-        runs = f"; runs on {node}" if node else ""
-        way = unmanaged.advice_for_unmanaged_vm(name, one["why"], node)
-        if action in ("start", "restart") and not node:
-            way += f"; if it is off, `{commands.virsh_command('start', name)}` starts it"
-        elif action in VIRSH_VERBS:
-            way = f"use `{commands.virsh_command(VIRSH_VERBS[action], name)}` on {node or 'its host'}"
-        raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {way}")
-    near = did_you_mean(name, [each["name"] for each in known["vms"]])
-    adoption = f"; {unmanaged.adoption_advice(name)}" if action in ("start", "restart") or not near else ""
-    unlisted = vm_text.unknown_vm_lines(known["unprotected_by_node"], vm_text.node_names(known["nodes"]))
-    doubt = "".join(f"; {line}" for line in unlisted)
+        others = unprotected_text.fetch_rows(daemon.request)
+    names = vm_text.node_names(known["nodes"])
+    if row := next((each for each in others["vms"] if each["name"] == name), None):
+        raise RequestRefused("unmanaged" if row["why"] else "unknown-vm", _describe_unprotected_vm(row, names, action))
+    near = did_you_mean(name, [each["name"] for each in (*known["vms"], *others["vms"])])
+    doubt = "".join(f"; {line}" for line in unprotected_text.missing_vm_lines(others, names))
     hint = near or "; see `corolistener vm list`"
-    raise RequestRefused("unknown-vm", f"no managed VM is named {name!r}{doubt}{adoption}{hint}")
+    raise RequestRefused("unknown-vm", f"no VM is named {name!r}{doubt}{hint}")
+
+
+def _describe_unprotected_vm(row: UnprotectedRow, names: dict[int, str], action: str) -> str:
+    """Return all that is known about the VM, and what takes the place of `action`."""
+    name = row["name"]
+    host = vm_text.node_name(names, row["node"])
+    is_active = unprotected_text.is_active(row)
+    parts = [f"{name} is {unprotected_text.state_word(row)} on {host}, and {unprotected_text.describe_protection(row)}"]
+    parts.append(unprotected_text.describe_fate(row, names))
+    if action in VIRSH_VERBS and is_active:
+        parts.append(f"use `{commands.virsh_command(VIRSH_VERBS[action], name)}` on {host}")
+    elif row["down"]:
+        parts.append(unprotected_text.describe_remedy(row, names))
+    elif action in ("start", "restart") and row["why"] and not is_active:
+        parts.append(f"`{commands.virsh_command('start', name)}` on {host} starts it")
+    elif row["why"] or not is_active:
+        parts.append(unmanaged.advice_for_unmanaged_vm(name, row["why"], host))
+    return "; ".join(filter(None, parts))

@@ -35,7 +35,7 @@ from corolistener.host.hypervisor import migration_host
 from corolistener.host.threads import start_thread
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
-from corolistener.text import render, vm_text
+from corolistener.text import render, unprotected_text, vm_text
 
 
 def add_arguments(parser: Parser) -> None:
@@ -80,7 +80,7 @@ def run(args: argparse.Namespace) -> int:
             raise RequestRefused("needed", why)
         if args.remove and not args.force and (why := _why_stopped_vm_needs_node(daemon, me)):
             raise RequestRefused("needed", why)
-        unmanaged = [each["name"] for each in session.fetch_vm_summary(daemon)["unmanaged"] if each["node"] in (None, me)]
+        unmanaged = [row["name"] for row in unprotected_text.fetch_rows(daemon.request)["vms"] if row["node"] == me]
         _print_warnings(args, daemon, me)
     remains = last_copies.describe_leftover_data(status.get("mirrors", ()), me, "this machine")
     if not steps.confirm_plan(args, _plan_lines(args, found, unmanaged, remains)):
@@ -124,7 +124,7 @@ def _dissolve_cluster(args: argparse.Namespace) -> int:
         _refuse_for_mirrors(args, found.vms.mirror_group)
         plan.append(f"keep the data of each mirror as the raw disk {volume_path(found.vms.mirror_group, 'NAME')}")
         plan.append("leave these volumes inactive after a boot, until you run `lvchange -kn -ay` on them")
-    if not steps.confirm_plan(args, [*plan, *_forget_plan_lines(args, found)]):
+    if not steps.confirm_plan(args, [*plan, *_forget_plan_lines(args, found, _local_vm_names(), last=True)]):
         return 0 if args.dry_run else 1
     with contextlib.suppress(ClientError):
         _disarm_if_vms_run(args)
@@ -267,7 +267,7 @@ def rename_aside(places: Sequence[Path]) -> None:
 def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], remains: str) -> Sequence[str]:
     lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
     lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
-    lines += [f"leave {vm_text.join_words(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
+    lines += [f"leave {vm_text.join_words(unmanaged)} here: not protected, and so not moved"] if unmanaged else []
     lines.append("stop corolistener and corosync")
     if args.remove:
         lines.append("remove this node from the nodelist of all others")
@@ -275,17 +275,26 @@ def _plan_lines(args: argparse.Namespace, found: Settings, unmanaged: Sequence[s
         if remains:
             lines.append(remains)
     if args.forget:
-        lines += _forget_plan_lines(args, found)
+        lines += _forget_plan_lines(args, found, unmanaged, last=False)
     return lines
 
 
-def _forget_plan_lines(args: argparse.Namespace, found: Settings) -> list[str]:
+def _local_vm_names() -> list[str]:
+    """Return the VMs that libvirt has defined here. That needs neither its daemon nor ours."""
+    return [each.stem for each in originals.AUTOSTART.parent.glob("*.xml")]
+
+
+def _forget_plan_lines(args: argparse.Namespace, found: Settings, staying: Sequence[str], last: bool) -> list[str]:
+    """`staying`: the VMs that this machine keeps."""
     lines = [f"rename {', '.join(map(str, cluster_files(args, found)))}"]
     if certificates.managed_credentials():
         lines.append("delete the certificates for live migration, and close libvirt's TLS port")
     if migration_host.is_ours():
         lines.append(f"remove migration_host from {migration_host.CONF}")
-    return [*lines, "delete libvirt's hook, and restore the earlier corosync.conf"]
+    lines.append("delete libvirt's hook, and restore the earlier corosync.conf")
+    if manual := originals.vms_without_autostart(Path(found.cluster.corosync_conf), last, staying):
+        lines.append(f"not start at boot, unless you run `virsh autostart NAME`: {', '.join(manual)}")
+    return lines
 
 
 def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[int, str]) -> int:

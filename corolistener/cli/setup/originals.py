@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+from collections.abc import Iterable
 from pathlib import Path
 
 from corolistener.cli.common import libvirt_defaults
@@ -74,6 +75,15 @@ def restore(found: Settings, last: bool) -> None:
         if earlier_release:
             systemd.enable_and_start(libvirt_defaults.GUESTS)
         systemd.restart_running("libvirtd", hypervisor_kind_of(found.vms.uri).daemon)
+
+
+def vms_without_autostart(conf: Path, last: bool, names: Iterable[str]) -> list[str]:
+    """Return those of these VMs that libvirt will not start at boot after `restore`."""
+    listed = backup_paths(conf)[1]
+    started = {link.stem for link in AUTOSTART.glob("*.xml")}
+    if last and listed.exists():
+        started.update(os.fsdecode(listed.read_bytes()).split("\n"))
+    return sorted(set(names) - started)
 
 
 def _restore_autostart(names: list[str]) -> None:

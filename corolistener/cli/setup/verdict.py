@@ -34,7 +34,7 @@ def failover_lines(found: Settings, status: Diagnosed, weak: str, device: bool =
         for fault in creation_obstacles(status, Names(status)):
             yield f"Mirrors: {fault.text}; {fault.remedy}."
     if "vms" in status and (unmanaged := _find_problem(status, "vms-unmanaged")):
-        yield f"Not covered: {describe_problem(unmanaged)}."
+        yield f"But {describe_problem(unmanaged)}."
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."
 

@@ -72,9 +72,8 @@ def _heading_rows(snapshot: Snapshot, status: Diagnosed, names: Names) -> Iterat
     yield Row(text=_summary_line(snapshot, status, names))
 
 
-def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
-    info, parts = snapshot.info, ["quorate" if status["quorate"] else "NOT quorate"]
-    parts[0] += f" with {info['votes']} of {info['expected']} votes" if info else ""
+def _summary_line(snapshot: Snapshot, status: Diagnosed, names: Names) -> str:
+    parts = [node_text.describe_votes(status)]
     parts.append("NO master" if status["master"] is None else f"master {vm_text.node_name(names, status['master'])}")
     if duties := status["health"]["duties"]:
         down = [health_text.duty_name(each) for each in duties if not health_text.is_duty_working(each)]
@@ -84,8 +83,8 @@ def _summary_line(snapshot: Snapshot, status: Status, names: Names) -> str:
     elif snapshot.vms:
         states = ", ".join(f"{number} {state}" for state, number in Counter(snapshot.states).most_common())
         parts.append(f"{vm_text.format_count(len(snapshot.vms))}: {states}")
-    if snapshot.summary is not None and (count := snapshot.summary["unprotected"]):
-        parts.append(f"{vm_text.format_count(count)} unmanaged")
+    if count := len(snapshot.others["vms"]):
+        parts.append(f"{vm_text.format_count(count)} not protected")
     return "; ".join(parts)
 
 
@@ -150,7 +149,7 @@ def _health_rows(status: Diagnosed) -> Iterator[Row]:
     yield from (Row(["replicas"], text) for text in database_text.status_lines(status, warnings=False))
     if "tolerance" in status:
         yield Row(["tolerates"], status_verb.describe_tolerance(status["tolerance"], count_unprotected(status)))
-    yield from (Row(["unmanaged"], text) for text in unknown_vm_lines(status))
+    yield from (Row(["unprotected"], text) for text in unknown_vm_lines(status))
 
 
 # -- VMs

@@ -7,7 +7,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
-from corolistener.text import vm_text
+from corolistener.text import node_text, vm_text
 
 
 def add_arguments(parser: Parser) -> None:
@@ -32,14 +32,16 @@ def run(args: argparse.Namespace) -> int:
     waiting.print_warning(session.request(args.config, "maintenance", wanted))
 
     def poll_maintenance(daemon: Client) -> Seen:
-        carriers = session.fetch_vm_summary(daemon)["nodes"]
+        summary = session.fetch_vm_summary(daemon)
+        carriers = summary["nodes"]
         so = any(each["id"] == node and each["maintenance"] is not None for each in carriers) == on
         away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.fetch_vms(daemon)["vms"])
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
         back = f"; {vm_text.format_count(away)} will return to it" * bool(away)
         if on:
-            return Seen(f"{name} is in maintenance: it is given no VMs", 0)
+            carrier = next(each for each in carriers if each["id"] == node)
+            return Seen(f"{node_text.describe_maintenance(carrier, summary)}; it is given no VMs", 0)
         if any(each["id"] == node and not each["here"] for each in carriers):
             return Seen(f"{name} is not a member; once it is back, it is given VMs again{back}", 0)
         return Seen(f"{name} is given VMs again{back}", 0)

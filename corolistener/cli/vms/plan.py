@@ -10,7 +10,7 @@ from corolistener.answers.vms import Forecast, Layout
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, parse_node_list
 from corolistener.cli.common.printing import print_lines
-from corolistener.text import failover_time, vm_text
+from corolistener.text import failover_time, unprotected_text, vm_text
 
 ANY_MOST = 64
 AGAIN_S, AGAIN_MOST = 0.25, 20
@@ -71,10 +71,12 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
         session.warn_of_panic(daemon.status())
         session.warn_of_faulty_nodes(daemon)
         planned = _retry_until_known(lambda: session.fetch_plan(daemon, lose=lost))
+        others = unprotected_text.fetch_rows(daemon.request)
     if args.json:
         print(json.dumps(planned, indent=2))
     else:
         which = " and ".join(vm_text.node_name(names, node) for node in lost)
+        print_lines(unprotected_text.stopped_vm_lines(others, lost, names))
         print_lines(vm_text.forecast_lines(planned, names, f"if {which} were lost"))
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
             when = failover_time.describe_restart_time(times)

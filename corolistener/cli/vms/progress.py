@@ -6,7 +6,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.waiting import Seen, can_redraw
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
-from corolistener.text import mirror_text, vm_text
+from corolistener.text import mirror_text, node_text, unprotected_text, vm_text
 
 OBSTACLES_MOST = 3
 """The maximum number of blocked VMs that `drain` lists, with reasons, in its progress line."""
@@ -42,7 +42,7 @@ class _OneVm:
     def poll_progress(self, daemon: Client) -> Seen:
         vm = session.find_vm(daemon, self.name)
         if vm is None:
-            return Seen(f"{self.name} is not managed any more", 1)
+            return Seen(f"{self.name} is not protected any more", 1)
         status = self.exit_status(vm)
         return Seen(
             self.describe_result(daemon, vm["node"]) if status == 0 else vm_text.status_line(vm, self.names),
@@ -168,7 +168,7 @@ class Draining:
 
     def describe_start(self, node: int) -> str:
         if not self.total:
-            return f"{self.name} accepts no VMs, and has no managed VM to move off"
+            return f"{self.name} accepts no VMs, and has no protected VM to move off"
         return f"{self.name} no longer accepts VMs, and its VMs are being moved off"
 
     def poll_progress(self, daemon: Client) -> Seen:
@@ -212,14 +212,12 @@ class Draining:
 
     def describe_result(self, daemon: Client, node: int) -> str:
         answer = session.fetch_vms(daemon, node=node)
-        off = sum(not vm["on"] for vm in answer["vms"])
-        rest = f"; {vm_text.format_count(off)} marked as off {'stays' if off == 1 else 'stay'} there" if off else ""
-        left = next((each for each in answer["unprotected_by_node"] if each["node"] == node), None)
-        if left is None:
-            return f"{self.name} is in maintenance, and no VM runs there{rest}"
-        parts = list(vm_text.unknown_vm_lines([left], self.names))
-        if left["count"]:
-            runs, it = ("runs", "it") if left["count"] == 1 else ("run", "them")
-            vms = vm_text.join_unprotected(left, len(left["vms"]))
-            parts.insert(0, f"{vms} still {runs} there, unmanaged and not protected: shut {it} down before a reboot")
-        return f"{self.name} is in maintenance, but {'; '.join(parts)}{rest}"
+        others = unprotected_text.fetch_rows(daemon.request)["vms"]
+        off = [vm["name"] for vm in answer["vms"] if not vm["on"]]
+        off += [row["name"] for row in others if row["node"] == node and not unprotected_text.is_active(row)]
+        carrier = next(each for each in answer["nodes"] if each["id"] == node)
+        text = node_text.describe_maintenance(carrier, answer)
+        if off:
+            verbs = "is off, and stays" if len(off) == 1 else "are off, and stay"
+            text += f"; {vm_text.join_words(sorted(off), vm_text.NAMED_MOST)} {verbs} there"
+        return text

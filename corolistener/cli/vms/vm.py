@@ -6,7 +6,7 @@ import re
 import time
 from typing import Any
 
-from corolistener.answers.vms import Vm, VmList
+from corolistener.answers.vms import AllVms, Vm
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import (
     Parser,
@@ -23,9 +23,9 @@ from corolistener.core.model.preference_limits import BOOT_WAIT_MOST_S, SCORE_MO
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, means_no_value
-from corolistener.text import render, vm_text
+from corolistener.text import render, unprotected_text, vm_table, vm_text
 
-ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
+ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget", "dismiss")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 POLICY_KEYS = ("priority", "order", "boot-wait", "together", "apart", "nodes", "prefer", "failback", "manage")
 REREAD_S = 2.0
@@ -43,10 +43,12 @@ SCORE = 100
 def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `vm`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
-    listed = verbs.add_parser("list", help="list every VM with its node, state and problems")
+    listed = verbs.add_parser("list", help="list every VM of every host, and whether it is protected")
     shape = listed.add_mutually_exclusive_group()
     shape.add_argument("--json", action="store_true", help="print JSON; keys are stable")
-    shape.add_argument("--names", action="store_true", help="print only the names, one per line")
+    shape.add_argument(
+        "--names", action="store_true", help="print only names: of the managed VMs, and of this host's excluded or local ones"
+    )
     listed.add_argument("--node", metavar="NODE", help="list only VMs that are on this node or moving to it")
     show = _add_vm_subcommand(verbs, "show", "show all details of a VM")
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
@@ -78,6 +80,7 @@ def add_arguments(parser: Parser) -> None:
             _add_shutdown_options(move)
     _add_policy_options(verbs.add_parser("set", help="change the policy of VMs"))
     _add_vm_subcommand(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
+    _add_vm_subcommand(verbs, "dismiss", "accept that a VM which is not protected stays down")
 
 
 def _add_vm_subcommand(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
@@ -168,8 +171,20 @@ def _parse_groups(text: str) -> list[str]:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = (_run_list, _run_show, _run_uri, _run_start, _run_stop, _run_restart, _run_move, _run_move, _run_set, _run_forget)
-    return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
+    actions = {
+        "list": _run_list,
+        "show": _run_show,
+        "uri": _run_uri,
+        "start": _run_start,
+        "stop": _run_stop,
+        "restart": _run_restart,
+        "migrate": _run_move,
+        "relocate": _run_move,
+        "set": _run_set,
+        "forget": _run_forget,
+        "dismiss": _run_dismiss,
+    }
+    return actions[args.action](args)
 
 
 def _run_list(args: argparse.Namespace) -> int:
@@ -178,22 +193,37 @@ def _run_list(args: argparse.Namespace) -> int:
         status = daemon.status()
         session.warn_of_state(status, args.json or args.names)
         answer = session.fetch_vms(daemon, **which)
-    unprotected = answer["unprotected_by_node"]
+        others = unprotected_text.fetch_rows(daemon.request)
+    listed = AllVms(
+        vms=answer["vms"],
+        nodes=answer["nodes"],
+        unmanaged=answer["unmanaged"],
+        unprotected_by_node=answer["unprotected_by_node"],
+        others=others,
+    )
     if which:
-        answer["unmanaged"] = []
-        unprotected = [each for each in unprotected if each["node"] == which["node"]]
-    listed = VmList(vms=answer["vms"], nodes=answer["nodes"], unmanaged=answer["unmanaged"], unprotected_by_node=unprotected)
+        _keep_only_node(listed, which["node"])
     if args.json:
         print(json.dumps(listed, indent=2))
     elif args.names:
-        print("".join(f"{each['name']}\n" for each in answer["vms"] + answer["unmanaged"]), end="")
+        print("".join(f"{each['name']}\n" for each in listed["vms"] + listed["unmanaged"]), end="")
     else:
-        me = status["node"]["id"]
-        listed["unmanaged"] = vm_text.list_unmanaged(answer["unmanaged"], unprotected, me)
-        print_lines(vm_text.table_lines(listed))
-        for line in vm_text.unlisted_vm_lines(unprotected, vm_text.node_names(answer["nodes"]), me):
+        print_lines(vm_table.table_lines(listed))
+        for line in unprotected_text.missing_vm_lines(listed["others"], vm_text.node_names(answer["nodes"])):
             complain(line)
     return 0
+
+
+def _keep_only_node(listed: AllVms, node: int) -> None:
+    others = listed["others"]
+    listed["unmanaged"] = []
+    listed["unprotected_by_node"] = [each for each in listed["unprotected_by_node"] if each["node"] == node]
+    listed["others"] = {
+        "vms": [row for row in others["vms"] if row["node"] == node],
+        "omitted": others["omitted"],
+        "unlisted": [each for each in others["unlisted"] if each == node],
+        "outdated": [each for each in others["outdated"] if each == node],
+    }
 
 
 def _run_show(args: argparse.Namespace) -> int:
@@ -300,7 +330,8 @@ def _run_set(args: argparse.Namespace) -> int:
             rest = f"; not changed: {vm_text.join_words(names[at:])}" * (len(names) > 1)
             raise RequestRefused(refused.code, refused.why + rest) from None
         if wanted.get("managed") and unmanaged.is_bound_to_its_node(why := _reread_why_unmanaged(args.config, name)):
-            print(f"{name} stays unmanaged: {why}; {unmanaged.advice_for_unmanaged_vm(name, why)}", flush=True)
+            advice = unmanaged.advice_for_unmanaged_vm(name, why)
+            print(f"{name} is still not protected, because {unmanaged.describe_reason(why)}; {advice}", flush=True)
         else:
             print(f"{name} has these settings already" if name in unchanged else f"{name} is changed", flush=True)
     preferred = [node for node, _ in args.prefer or ()]
@@ -359,4 +390,10 @@ def _policy_arguments(args: argparse.Namespace, subject: str) -> dict[str, Any]:
 def _run_forget(args: argparse.Namespace) -> int:
     session.request(args.config, "vm-forget", {"vm": args.name})
     print(f"{args.name} is forgotten: the cluster does not start it any more, and its name is free")
+    return 0
+
+
+def _run_dismiss(args: argparse.Namespace) -> int:
+    session.request(args.config, "vm-dismiss", {"vm": args.name})
+    print(f"{args.name} is no problem any more; it stays in `corolistener vm list`")
     return 0

@@ -30,7 +30,7 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
         which = ", ".join(each["name"] for each in left["vms"])
         if left["count"] > len(left["vms"]):
             which = "`corolistener vm list` there names them"
-        return f"unmanaged VMs would be left on {name}: shut them down ({which})"
+        return f"VMs that are not protected would be left on {name}: shut them down ({which})"
     if s.elected.master == node and (not s.config.serving.absent or database_hosts.has_cluster_a_database(s)):
         return f"{name} is master, and would take the service with it: `corolistener why master` shows how to move that"
     return ""

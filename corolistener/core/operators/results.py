@@ -130,7 +130,7 @@ def _vm_request_result(
 ) -> Result:
     row = s.replica.ledger.placements.get(request.name)
     if row is None or each.before is None:
-        return f"{request.name} is not managed any more"
+        return f"{request.name} is not protected any more"
     if each.unheeded and _has_instance_outlasted_request(s, row, each.before):
         return _unheeded_result(s, each, row)
     if isinstance(request, StopRequest):
@@ -263,13 +263,20 @@ def _restart_result(s: OperatorsScope, row: Placed, before: Placed) -> Result:
     return f"{row.vm.name} was not restarted: {REPLACED}"
 
 
+def _why_move_was_called_off(s: OperatorsScope, each: Followed) -> str:
+    if each.where in s.replica.ledger.maintenance:
+        return f"{presence.node_name(s, each.where)} has gone into maintenance"
+    return "a later command has called the move off"
+
+
 def _track_move_result(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
     track_moves_and_failures(s, each, row, source)
     if row.to:
         return f"{name} was not moved from {presence.node_name(s, source)}: {why}" if (why := why_move_hangs(s, row)) else None
     if row.on and row.node == source and (presence.is_present(s, source) or not each.stranded):
-        return f"{name} was not moved from {presence.node_name(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
+        failures = each.failures.get(name) or [why_change_is_missing(s, each, _why_move_was_called_off(s, each))]
+        return f"{name} was not moved from {presence.node_name(s, source)}: {failures[-1]}"
     if _has_migration_lost_memory(s, each, row, source):
         why = "it has ended on the way" if presence.is_present(s, source) else f"{presence.node_name(s, source)} is lost"
         return f"{name} was not migrated: {why}, so it boots on {presence.node_name(s, row.node)}"

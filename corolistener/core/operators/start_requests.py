@@ -201,4 +201,5 @@ def unmanaged_vm_refusal(s: OperatorsScope, name: VmName, node: NodeId, report: 
     """Return the refusal for a VM that runs, but is not managed."""
     where = presence.node_name(s, node)
     way = unmanaged.advice_for_unmanaged_vm(name, report.unmanaged, where)
-    return Refusal("unmanaged", f"{name} is not managed; runs on {where}: {report.unmanaged}; {way}")
+    why = unmanaged.describe_reason(report.unmanaged)
+    return Refusal("unmanaged", f"{name} runs on {where}, and is not protected, because {why}; {way}")

@@ -78,10 +78,10 @@ def _unknown_vm_refusal(s: OperatorsScope, name: VmName) -> Refusal:
     for node in s.group.present:
         if why := dict(s.group.peers[node].inventory.unprotected_named).get(name):
             where = presence.node_name(s, node)
-            found = f"it runs unmanaged on {where} ({why})"
-            return Refusal("unknown-vm", f"no managed vm is named {name}: {found}; use virsh there")
+            found = f"it runs on {where}, and is not protected ({why})"
+            return Refusal("unknown-vm", f"no protected VM is named {name}: {found}; use virsh there")
     return Refusal(
-        "unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`; {unmanaged.adoption_advice(name)}"
+        "unknown-vm", f"no protected VM is named {name}; see `corolistener vm list`; {unmanaged.adoption_advice(name)}"
     )
 
 

@@ -56,6 +56,13 @@ WORDS = {
     "node-fault": "a node needs repair:",
 }
 """The message for each `Obstacle`. The name of the storage, requirement, VM or group involved, if any, is appended."""
+MORE_MEMORY = "stop another VM, or raise vms.memory_overcommit_percent and restart the daemons"
+"""The remedy for a VM that does not fit. `--overcommit` only gives up the reserve for a failover."""
+
+
+def describe_need(need: str) -> str:
+    """Return a need for a reader. A node also lacks a network or a pool of libvirt that it has, but has not started."""
+    return f"an active {need}" if need.startswith(("network ", "pool ")) else need
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +86,8 @@ def format_refusal_tuples(refusals: Iterable[tuple[str, str, int]]) -> str:
     """
     found = []
     for code, subject, nodes in refusals:
+        if code == Obstacle.NEED.value:
+            subject = describe_need(subject)
         counted = f" ({nodes} node{'s' * (nodes > 1)})" if nodes else ""
         found.append(f"{WORDS.get(code, code)}{f' {subject}' if subject else ''}{counted}")
     return ", ".join(found) or "no node takes VMs now"

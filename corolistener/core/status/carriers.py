@@ -9,6 +9,7 @@ from corolistener.core.membership import admission, presence
 from corolistener.core.model.closed import Closed
 from corolistener.core.model.rows import Maintenance
 from corolistener.core.placement import closed
+from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
@@ -48,6 +49,7 @@ def _describe_vm_host(s: StatusScope, node: NodeId, name: str, used_kib: int, vm
         "takes": not why,
         "why": why,
         **_describe_capacity(s, node, used_kib),
+        "needed_for": failover.gaps_after_shutdown(s, node) if row is not None and node in s.group.present else [],
         "vms": vms,
         "blocked": [vm for vm, _ in peer.inventory.blocked] if peer is not None else [],
         "maintenance": None

@@ -197,6 +197,17 @@ def gaps_after_loss(s: StatusScope, lost: frozenset[NodeId], any_time: bool = Fa
     return _cluster_gaps(s, lost, any_time) + mirror_gaps(s, lost)
 
 
+def gaps_after_shutdown(s: StatusScope, node: NodeId) -> list[Gap]:
+    """Return what the other nodes would lack after a clean shutdown of this member. That needs no proof, and ends its locks."""
+    lost = frozenset({node})
+    if not s.quorate or not s.replica.open:
+        return [_make_gap(Lack.UNKNOWN, lost)]
+    if len(s.group.present) == 1:
+        return []
+    harmless = {each.value for each in (Lack.AGENT, Lack.PROOF, Lack.LINK, Lack.LOCKS, Lack.DISARMED, Lack.PANIC)}
+    return [each for each in hold_gaps(s, lost) + gaps_after_loss(s, lost) if each["why"] not in harmless]
+
+
 def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return a gap if a VM would be left without a current copy of a mirror, wherever that VM runs."""
     needed = set[NodeId]()

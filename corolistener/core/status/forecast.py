@@ -100,7 +100,7 @@ def why_reset_would_harm(s: StatusScope, node: NodeId, rows: list[Placed]) -> st
     """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
     lost = frozenset({node})
     if holds.may_run_unprotected_vms(s, node):
-        return "it may have unmanaged VMs"
+        return "it may have VMs that are not protected"
     if held := holds_endangered_by_loss(s, lost):
         return f"the hold of {presence.format_node_names(s, held)} would end too"
     if frozen := [row.vm.name for row in rows if row.frozen]:

@@ -126,6 +126,7 @@ def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: It
         "state": state,
         "pause": pause if state == VmState.SUSPENDED.value else "",
         "asleep": pause == Pause.ASLEEP.value,
+        "saved": bool(ties_of(vm, SAVED)),
         "left": outside.has_left(row),
         "wish": "" if goal is None else goal.value,
         "ending": any(each.ending for each in held),

@@ -4,6 +4,7 @@ import asyncio
 import concurrent.futures
 import json
 import re
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -32,7 +33,9 @@ READ_S, RUN_S, PAUSE_S = 3.0, 20.0, 0.2
 class Past:
     """Reads the event stores. Only one thread and one process do so at a time, however many clients ask."""
 
-    def __init__(self, node: Node, sessions: Sessions) -> None:
+    def __init__(self, node: Node, sessions: Sessions, unprotected_turn: Callable[[], int]) -> None:
+        self._unprotected_turn = unprotected_turn
+        self._seen_turn = 0
         self._node, self._programs = node, Programs()
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
@@ -51,7 +54,8 @@ class Past:
         if since is not None and type(since) is not int:
             raise RequestRefused("bad-request", f"since: expected a revision, found {format_for_error(since)}")
         before, self._basis = self._basis, self._node.core.vm_change_key(self._basis)
-        if before != self._basis:
+        turn_before, self._seen_turn = self._seen_turn, self._unprotected_turn()
+        if before != self._basis or turn_before != self._seen_turn:
             self._newest += 1
             names = vm_changes.changed_vm_names(before, self._basis) if before is not None else None
             self._changed |= dict.fromkeys(names or (), self._newest)

@@ -38,7 +38,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path,
     before = contents(root)
     got = typed("leave", "--remove", "--forget", "--dry-run")
     assert (got.status, got.err) == (0, "")
-    assert "leave own here, because corolistener does not manage them" in got.out
+    assert "leave own here: not protected" in got.out
     assert "remove this node from the nodelist of all others" in got.out
     assert f"rename {root}/corosync.conf, {root}/corolistener.toml" in got.out
     assert contents(root) == before

@@ -128,15 +128,15 @@ def test_an_unmanaged_vm_is_named_beside_the_yes(root):
     status = status_after(root, "vm create web shop on n1", "settle", "identity vm-let-go n1 shop")
     first, second = verdict.failover_lines(READY, status, "")
     assert first.startswith("Failover: yes")
-    assert second.startswith("Not covered: shop on n1 is not protected")
+    assert second.startswith("But shop on n1 is not protected")
 
 
 def test_vms_that_no_other_node_can_run_are_named(root):
     pinned = "vm create web nodes=1 on n1"
-    assert next(verdict.failover_lines(READY, status_after(root, pinned), "")) == "Failover: no, web cannot fail over."
+    assert next(verdict.failover_lines(READY, status_after(root, pinned), "")) == "Failover: no, web is not protected."
     first, second = verdict.failover_lines(READY, status_after(root, pinned, "vm create db on n1"), "")
     assert first.startswith("Failover: yes")
-    assert second.startswith("But web cannot fail over")
+    assert second.startswith("But web is not protected")
 
 
 @pytest.mark.parametrize(("watchdog_ms", "is_named"), [(10_000, True), (0, False)])

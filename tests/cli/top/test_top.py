@@ -60,7 +60,7 @@ def test_a_report_follows_the_loss_of_a_node_and_of_the_quorum(typed: Type, root
     with simulated(str(root / "run"), *FULL) as scene:
         before = typed("top", "--once")
         assert (before.status, before.err) == (0, "")
-        assert "quorate with 3 of 3 votes; master n1, serving; 4 VMs: 4 running" in before.out
+        assert "3 of 3 nodes; master n1, serving; 4 VMs: 4 running" in before.out
         assert "n3 slave online ok 2 [#########.] 2 GiB free" in words(before.out)
         assert "if n3 were lost, 2 VMs do not fit" in words(before.out)
         assert "\nVM " not in before.out, "VMs that run are not listed"

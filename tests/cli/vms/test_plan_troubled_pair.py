@@ -87,7 +87,7 @@ def test_the_survivor_is_in_maintenance(typed: Type, scene: Scene) -> None:
     typed("maintenance", "n1", "on")
     scene.play("kill n2", "advance 60s")
     remedy = "run `corolistener maintenance n1 off`"
-    for command in (("status",), ("vm", "list"), ("why", "vm", "web")):
+    for command in (("status",), ("vm", "show", "web"), ("why", "vm", "web")):
         assert remedy in typed(*command).out, command
     started = typed("vm", "start", "web")
     assert started.out.startswith("web is marked to run, but its node n2 is not a member\n")

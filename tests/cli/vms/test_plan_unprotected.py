@@ -1,6 +1,7 @@
 """Each verdict counts the running VMs that are not managed, on any node, or says that it cannot know them."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -37,16 +38,16 @@ def test_each_verdict_names_the_vm_and_keeps_its_exit_status(typed: Type, root: 
         assert "1 of 2 VMs would go to other nodes; shop" in typed("plan", "--lose", "n1").out
         assert "shop" not in typed("plan", "--lose", "n3").out
         shown = typed("vm", "show", "shop")
-        assert (shown.status, "shop is not managed; runs on n1: the settings say so" in shown.err) == (1, True)
+        assert (shown.status, "shop is running on n1, and not protected, because the settings say so" in shown.err) == (1, True)
         assert "use `virsh shutdown shop` on n1" in typed("vm", "stop", "shop").err
-        assert "it runs unmanaged on n1" in typed("vm", "forget", "shop").err
+        assert "it runs on n1, and is not protected" in typed("vm", "forget", "shop").err
         for command in ("vm list", "vm list --node n1"):
-            assert typed(*command.split()).out.splitlines()[-1].split()[:3] == ["shop", "n1", "unmanaged"]
+            assert typed(*command.split()).out.splitlines()[1].split()[:5] == ["shop", "n1", "running", "-", "no"]
         for command in ("plan --lose n1", "plan --any 1", "vm list --node n1"):
             assert json.loads(typed(*command.split(), "--json").out)["unprotected_by_node"] == [SHOP]
         drained = typed("drain", "n1")
-        assert (drained.status, "n1 is in maintenance, but shop still runs there" in drained.out) == (0, True)
-        assert "1 VM there, 1 of them unmanaged" in typed("status").out
+        assert (drained.status, "but not safe to switch off: shop still runs there" in drained.out) == (0, True)
+        assert "not safe to switch off: shop still runs there" in typed("status").out
         assert "0 of 1 VM would go" in typed("drain", "n1", "--dry-run").out
 
 
@@ -56,7 +57,7 @@ def test_a_dead_node_that_only_votes_has_no_unknown_vms(typed: Type, root: Path)
         scene.play("kill n3", "advance 10s", "power n3", "advance 20s", "kill n3", "advance 20s")
         for command in ("status", "vm list", "why node n3", "plan --lose n3"):
             done = typed(*command.split())
-            assert "unmanaged" not in done.out + done.err, command
+            assert "not protected" not in done.out + done.err, command
         assert "bring n3 back first" in typed("plan", "--lose", "n2").out
 
 
@@ -66,8 +67,7 @@ def test_a_member_that_names_no_vms_still_has_them_counted(typed: Type, root: Pa
     with cluster(root, me=2):
         for command in VERDICTS:
             assert "1 VM on n1 is not protected" in typed(*command.split()).out, command
-        assert "1 VM on n1; run `corolistener vm list` there" in typed("vm", "list").err
-        assert "but 1 VM still runs there" in typed("drain", "n1").out
+        assert "switch off: 1 VM still runs there" in typed("drain", "n1").out
 
 
 def test_the_names_are_bounded_and_the_count_is_not(typed: Type, scene: Scene) -> None:
@@ -91,20 +91,23 @@ def test_a_node_that_cannot_list_its_vms_is_not_called_empty(
     assert found["unknown"] == why
     for command in ("plan --lose n1", "drain n1 --dry-run", "vm list", "vm show mail", "status", "top --once", "why node n1"):
         done = typed(*command.split())
-        assert "unmanaged VMs cannot be listed for n1" in done.out + done.err, command
+        said = re.search("(cannot be listed|listed as last seen) for n1|shop on n1 is down", done.out + done.err)
+        assert said, command
         assert "no VM runs there" not in done.out
-    notes = [each["text"] for each in json.loads(typed("check", "--json").out) if each["level"] == "note"]
-    assert any(text.startswith("unmanaged VMs cannot be listed for n1") for text in notes)
+    assert re.search("cannot be listed for n1|shop on n1 is down", typed("check").out)
     drained = typed("drain", "n1")
     if why == "absent":
         assert (drained.status, "n1 is no longer a member" in drained.err) == (1, True)
     else:
-        assert (drained.status, "unmanaged VMs cannot be listed for n1" in drained.out) == (0, True)
+        assert (
+            drained.status,
+            "not safe to switch off: VMs that are not protected cannot be listed for n1" in drained.out,
+        ) == (0, True)
 
 
 def test_a_drill_is_refused_while_such_a_vm_may_run(typed: Type, scene: Scene) -> None:
     done = typed("drill", "n1", "--dry-run")
-    assert (done.status, "unmanaged VMs would be left on n1: shut them down (shop)" in done.err) == (1, True)
+    assert (done.status, "not protected would be left on n1: shut them down (shop)" in done.err) == (1, True)
     scene.play("fault hypervisor-stopped n1", "advance 40s")
     done = typed("drill", "n1", "--dry-run")
     assert (done.status, "the VMs of n1 are unknown" in done.err) == (1, True)
@@ -115,4 +118,4 @@ def test_a_leave_says_that_its_own_vms_are_unknown(typed: Type, root: Path, monk
     with cluster(root, me=1) as scene:
         assert "cannot be listed" not in typed("leave", "--force", "--dry-run").err
         scene.play("fault hypervisor-stopped n1", "advance 40s")
-        assert "unmanaged VMs cannot be listed for n1" in typed("leave", "--force", "--dry-run").err
+        assert "not protected cannot be listed for n1" in typed("leave", "--force", "--dry-run").err

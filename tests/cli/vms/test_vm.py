@@ -80,15 +80,13 @@ def test_the_uri_is_refused_with_the_reason(root: Path, typed: Type, story, why)
 def test_list_and_show(typed: Type, scene: Scene) -> None:
     assert typed("vm", "list") == (
         0,
-        "name  node  state    gen  memory  priority\n"
-        "db    n3    running  1    8 GiB   0\n"
-        "web   n1    running  1    4 GiB   5\n",
+        "name  host  state    memory  protected\ndb    n3    running  8 GiB   yes\nweb   n1    running  4 GiB   yes\n",
         "",
     )
-    assert typed("vm", "list", "--node", "n3").out.splitlines()[1:] == ["db    n3    running  1    8 GiB   0"]
+    assert typed("vm", "list", "--node", "n3").out.splitlines()[1:] == ["db    n3    running  8 GiB   yes"]
     told = json.loads(typed("vm", "list", "--json").out)
     assert (told.keys(), [each["name"] for each in told["vms"]]) == (
-        {"vms", "nodes", "unmanaged", "unprotected_by_node"},
+        {"vms", "nodes", "unmanaged", "unprotected_by_node", "others"},
         ["db", "web"],
     )
     assert json.loads(typed("vm", "show", "web", "--json").out) == told["vms"][1]
@@ -140,11 +138,12 @@ def test_a_listed_name_can_be_given_to_another_command(typed, scene, name):
 
 def test_what_this_node_does_not_care_for_is_listed_with_the_reason(typed: Type, scene: Scene) -> None:
     scene.operators.unmanaged = lambda: [("printer", "it is not marked")]
-    assert typed("vm", "list").out.splitlines()[-1].split(None, 6) == [
-        *("printer", "here", "unmanaged", "-", "-", "-", "it is not marked")
+    assert typed("vm", "list").out.splitlines()[2].split(None, 5) == [
+        *("printer", "n1", "off", "-", "no", "not protected, because it is not marked")
     ]
     done = typed("vm", "start", "printer")
-    assert (done.status, "printer is not managed: it is not marked" in done.err, "--manage yes" in done.err) == (1, True, True)
+    assert (done.status, "because it is not marked; `virsh start printer` on n1 starts it" in done.err) == (1, True)
+    assert "--manage yes" in typed("vm", "show", "printer").err
 
 
 def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told) -> None:
@@ -157,12 +156,12 @@ def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told
     daemon.answer = two_at_once
     told = json.loads(typed("vm", "list", "--json").out)
     assert ([each["name"] for each in told["vms"]], len(told["nodes"])) == (["a", "b", "c"], 1)
-    assert daemon.asked == [("vms", {}), ("vms", {"after": "b"})]
+    assert daemon.asked == [("vms", {}), ("vms", {"after": "b"}), ("unprotected-vms", {})]
 
 
 def test_names_are_guessed(typed: Type, scene: Scene) -> None:
     for words in (("vm", "show", "wbe"), ("vm", "stop", "wbe"), ("vm", "set", "wbe", "--priority", "1")):
-        assert typed(*words) == (1, "", "corolistener: no managed VM is named 'wbe'; did you mean 'web'?\n")
+        assert typed(*words) == (1, "", "corolistener: no VM is named 'wbe'; did you mean 'web'?\n")
     there = "there are n1, n2 and n3"
     assert typed("drain", "n33").err == f"corolistener: there is no node 'n33'; {there}; did you mean 'n3'?\n"
     assert typed("plan", "--lose", "n1,x").err == f"corolistener: there is no node 'x'; {there}\n"
@@ -172,7 +171,7 @@ def test_names_are_guessed(typed: Type, scene: Scene) -> None:
 
 @pytest.mark.parametrize("node", ["n3", "3", "03", "node 3", "Node3"])
 def test_a_node_may_be_named_as_outputs_name_it(typed: Type, scene: Scene, node: str) -> None:
-    assert typed("vm", "list", "--node", node).out.splitlines()[1:] == ["db    n3    running  1    8 GiB   0"]
+    assert typed("vm", "list", "--node", node).out.splitlines()[1:] == ["db    n3    running  8 GiB   yes"]
 
 
 def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
@@ -180,8 +179,10 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
     scene.play("advance 10s")
     rows = {line.split()[0]: line for line in typed("vm", "list").out.splitlines()}
     assert "down" in rows["odd"]
-    assert rows["odd"].endswith("its node cannot keep it running; n1: internal error, given up")
-    assert "in conflict: it was started by hand on n2; suspended on n2 as well, started by hand" in rows["db"]
+    assert rows["odd"].endswith("its node cannot keep it running; see `corolistener vm show odd`")
+    assert "n1: internal error, given up" in typed("vm", "show", "odd").out
+    assert "in conflict: it was started by hand on n2; see" in rows["db"]
+    assert "suspended on n2 as well, started by hand" in typed("vm", "show", "db").out
     told = typed("status").out
     assert "VMs:          1 down, 2 running\n" in told
     assert "error:        odd on n1 is down: its node cannot keep it running" in told
@@ -189,7 +190,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
 
 def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:
     scene.play("order n1 maintenance n3", "advance 2s")
-    assert "n3 is in maintenance: given no VMs, by operator; 1 VM there" in typed("status").out
+    assert "n3 is in maintenance, but not safe to switch off: 1 VM is still there; requested by operator" in typed("status").out
     assert json.loads(typed("status", "--json").out)["vms"]["states"] == {"running": 2}
 
 
@@ -310,7 +311,7 @@ def test_stop_start_and_start_elsewhere(typed: Type, scene: Scene, root: Path) -
         "db is off",
         "",
     )
-    assert "db    n3    off      1    8 GiB" in typed("vm", "list").out
+    assert "db    n3    off      8 GiB" in typed("vm", "list").out
     done = typed("vm", "start", "db")
     assert (done.status, done.out.splitlines()[-1]) == (0, "db runs on n3")
     assert typed("vm", "stop", "db", "--force").status == 0
@@ -411,18 +412,18 @@ def test_a_vm_of_this_node_comes_under_our_care(typed: Type, scene: Scene) -> No
     scene.operators.unmanaged, scene.operators.edit = (lambda: [("printer", "it is not marked")]), edit  # type: ignore[assignment]
     assert typed("vm", "set", "printer", "--manage", "yes") == (0, "printer is changed\n", "")
     assert [(name, policy.managed) for name, policy in asked] == [("printer", True)]  # type: ignore[attr-defined]
-    assert typed("vm", "set", "ghost", "--manage", "yes").err.startswith("corolistener: no managed vm is named ghost")
+    assert typed("vm", "set", "ghost", "--manage", "yes").err.startswith("corolistener: no protected VM is named ghost")
 
 
 LOCAL_BACKING_FILE = "not on shared storage: /var/lib/libvirt/images/base.qcow2"
 
 
-@pytest.mark.parametrize("verb", ["show", "start", "migrate"])
+@pytest.mark.parametrize("verb", ["show", "migrate"])
 def test_a_vm_with_a_local_file_is_advised_to_move_it(typed: Type, scene: Scene, verb: str) -> None:
     scene.operators.unmanaged = lambda: [("printer", LOCAL_BACKING_FILE)]
     done = typed("vm", verb, "printer")
     assert done.status == 1
-    assert "base.qcow2; move that disk or backing file to the shared storage" in done.err
+    assert "base.qcow2 is not on shared storage; move that disk or backing file to the shared storage" in done.err
     assert "--manage" not in done.err
 
 
@@ -437,14 +438,15 @@ def test_manage_yes_says_that_a_local_file_keeps_the_vm_unmanaged(typed: Type, s
     scene.operators.edit = edit
     done = typed("vm", "set", "printer", "--manage", "yes")
     assert done.status == 0
-    assert done.out.startswith(f"printer stays unmanaged: {LOCAL_BACKING_FILE}; move that disk")
+    assert done.out.startswith("printer is still not protected, because /var/lib/libvirt/images/base.qcow2 is not on")
 
 
-@pytest.mark.parametrize("words", ["start new", "start web2", "restart new", "show new", "set new --manage yes"])
+@pytest.mark.parametrize("words", ["start new", "restart new", "show new", "set new --manage yes"])
 def test_a_vm_that_is_only_defined_is_started_with_virsh(typed: Type, scene: Scene, words: str) -> None:
+    scene.operators.unmanaged = lambda: [("new", "")]
     done = typed("vm", *words.split())
     assert done.status == 1
-    assert f"run `virsh start {words.split()[1]}` on its host" in done.err
+    assert re.search("`virsh start new` on (n1|its host)", done.err)
 
 
 # -- nodes
@@ -456,13 +458,13 @@ def test_drain_and_maintenance(typed: Type, scene: Scene, root: Path) -> None:
     assert done.out.splitlines() == [
         "n3 no longer accepts VMs, and its VMs are being moved off",
         *[line for line in done.out.splitlines() if line.startswith("1 of 1 VM left on n3")],
-        "n3 is in maintenance, and no VM runs there",
+        "n3 is drained, and safe to switch off",
     ]
     assert vm(scene, root, "db")["node"] == 2
     assert "does not fit on n3: n3 takes no VMs now" in typed("vm", "migrate", "db", "--to", "n3").err
     assert typed("maintenance", "n3", "off") == (0, "n3 is given VMs again\n", "")
     assert typed("maintenance", "3", "off").err == "corolistener: n3 is not in maintenance\n"
-    assert typed("maintenance", "3", "on").out.endswith("n3 is in maintenance: it is given no VMs\n")
+    assert typed("maintenance", "3", "on").out.endswith("n3 is in maintenance, and safe to switch off; it is given no VMs\n")
 
 
 def test_nodes_are_listed_with_their_room_for_vms(typed: Type, scene: Scene, root: Path) -> None:
@@ -536,7 +538,7 @@ def test_a_daemon_that_reports_no_result_is_polled(typed: Type, scene: Scene, mo
     assert typed("vm", "migrate", "web", "--to", "n2").out.endswith("web runs on n2\n")
     assert typed("vm", "stop", "web").out.endswith("web is off\n")
     assert typed("vm", "start", "web").out.endswith("web runs on n2\n")
-    assert typed("drain", "n2").out.endswith("n2 is in maintenance, and no VM runs there\n")
+    assert typed("drain", "n2").out.endswith("n2 is drained, and safe to switch off\n")
     scene.play("hang n3 vm-migrate-fails")
     assert typed("vm", "migrate", "db").status == 1
     scene.play("order n1 maintenance n1", "advance 2s")
@@ -547,14 +549,14 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     scene.play("lacks n2 bridge:vmbr9", "vm create big needs=bridge:vmbr9 memory=1G on n1", "settle")
     shown = typed("vm", "show", "big").out
     assert "cannot start: on n2 without bridge vmbr9\n" in shown
-    assert "cannot fail over" not in shown
+    assert "not protected" not in shown
     done = typed("vm", "migrate", "big", "--to", "n2")
     way = "choose another node, or remove that obstacle"
     assert done.err == f"corolistener: big does not fit on n2: missing there: bridge vmbr9; {way}\n"
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
-    assert "cannot fail over: no other node has bridge vmbr9" in typed("vm", "list").out
+    assert "not protected, because no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
-    assert "warning:      big on n1 is not protected: cannot fail over: no other node has" in typed("status").out
+    assert "warning:      big on n1 is not protected: no other node has" in typed("status").out
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
     with connect_admin(str(root / "run")) as daemon:
         (found,) = vms.check_vm_requirements(Found(Settings(), None, None, None, fetch_diagnosis(daemon.request)))

@@ -121,7 +121,7 @@ def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> No
         (Report(A, RUNNING, 4), "", ()),
         (Report(A, SUSPENDED, 4, pause="user"), "its user has suspended it", ("its user has suspended it",)),
         (Report(A, SUSPENDED, 4, pause="busy"), "the hypervisor is busy with it", ()),
-        (Report(A, RUNNING, 4, unmanaged="its metadata"), "is not managed", ("it is not managed any more: its metadata",)),
+        (Report(A, RUNNING, 4, unmanaged="its metadata"), "is not protected", ("it is not protected, because its metadata",)),
     ],
 )
 def test_a_vm_that_must_stay_has_one_reason_everywhere(report: Report, told: str, planned: tuple[str, ...]) -> None:

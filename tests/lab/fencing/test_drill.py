@@ -124,4 +124,4 @@ def test_an_interruption_leaves_nothing_behind_and_an_unmanaged_vm_forbids_the_d
         assert (n3.on, status(n1)["drills"]) == (True, [])
         made.start("own", n3)
         n3.cli("vm", "set", "own", "--manage", "no")
-        wait_for(lambda: "unmanaged VMs would be left" in drill(n2, "n3", "--dry-run").stderr, "the drill is refused")
+        wait_for(lambda: "not protected would be left" in drill(n2, "n3", "--dry-run").stderr, "the drill is refused")

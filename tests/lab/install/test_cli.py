@@ -141,7 +141,7 @@ def test_status(seed: Cluster) -> None:
     n4, n8 = seed.node(4), seed.node(8)
     text = n4.cli("status", "--verbose").stdout
     assert re.search(r"^node: +no name, id 4, 172\.31\.223\.47$", text, re.MULTILINE)
-    assert re.search(r"^cluster: +VMmanager, quorate; 3 of 3 nodes are members$", text, re.MULTILINE)
+    assert re.search(r"^cluster: +VMmanager; 3 of 3 nodes$", text, re.MULTILINE)
     assert re.search(r"^role: +master$", text, re.MULTILINE)
     assert re.search(r"^cloud IP: +172\.31\.223\.100/24 on vmbr0, held here$", text, re.MULTILINE)
     assert re.search(r"^service: +running, lock files: service, relocated$", text, re.MULTILINE)

@@ -17,16 +17,16 @@ LOOKS = """```console
 n1# corolistener status
 All is well: 2 nodes are online, 1 VM runs, and any one node may fail
 
-cluster:      lab, quorate; 2 of 2 nodes are members
+cluster:      lab; 2 of 2 nodes, and the heartbeat disk
 VMs:          1 running
 tolerates:    the loss of any node
 ...
-node  address    state   managed VMs
+node  address    state   VMs
 n1    192.0.2.1  online  0            master, this node
 n2    192.0.2.2  online  1
 n1# corolistener vm list
-name  node  state    gen  memory  priority
-web   n2    running  1    16 MiB  0
+name  host  state    memory  protected
+web   n2    running  16 MiB  yes
 n1# corolistener plan --lose n2
 vm   from  to  left there  because
 web  n2    n1  ... GiB     that node has the most free memory

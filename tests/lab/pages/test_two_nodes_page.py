@@ -19,9 +19,7 @@ AS_AFTER_INIT = {
     "cloud": {"ip": None, "device": None, "mask": None},
     "disk_faults": False,
 }
-HAS_THE_VOTE = Step(
-    "n2", "corolistener status | grep tie-breaker", ["tie-breaker:  this half has the vote; held by n2, without n1"]
-)
+HAS_THE_VOTE = Step("n2", "corolistener status | grep tie-breaker", ["tie-breaker:  n2 runs the cluster alone"])
 NO_FAILOVER = Step(
     "n2",
     "corolistener plan --lose n1",

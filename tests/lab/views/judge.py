@@ -96,16 +96,16 @@ def _places(truth: Truth, machines: Machines, answer: Answer) -> Iterator[str]:
     text = answer.text
     if shown := re.search(r"^name: +(\w+)\nnode: +(n\d).*\nstate: +([\w-]+)", text, re.MULTILINE):
         text += f"\n{shown[1]} is {shown[3]} on {shown[2]}"
-    for vm, node in re.findall(r"\b(\w+) is (?:running|not managed; runs) on (n\d)", text):
+    for vm, node in re.findall(r"\b(\w+) is running on (n\d)", text):
         if machines.hosts.get(vm) != node:
             yield f"says that {vm} runs on {node}"
     for vm in re.findall(r"\b(\w+) (?:on n\d )?is (?:down|off|lost)\b", text):
         if vm in machines.hosts:
             yield f"says that {vm} does not run"
     if answer.question in OVERVIEWS and (count := _find(r"\b\d+(?= running)|(?<=VMs running\n)\d+", text)):
-        managed = len(machines.hosts.keys() - truth.unprotected)
-        if int(count) > managed or (int(count) < managed and not _find(r"doubt|suspended", text)):
-            yield f"counts {count} running VMs, but {managed} managed VMs run"
+        running = len(machines.hosts.keys() - (truth.unprotected if answer.question.startswith("top") else set()))
+        if int(count) > running or (int(count) < running and not _find(r"doubt|suspended", text)):
+            yield f"counts {count} running VMs, but {running} run"
 
 
 def _tolerance(truth: Truth, machines: Machines, answer: Answer) -> Iterator[str]:
@@ -132,7 +132,9 @@ def _forecast(truth: Truth, machines: Machines, answer: Answer) -> Iterator[str]
     there = machines.vms_on(asked[2])
     would_go = there & (truth.moves if asked[1] == "drain " else truth.fails_over)
     promised = set(re.findall(r"^(\w+) +n\d +n\d ", answer.text, re.MULTILINE))
-    if reserved := _find("once that is mended", answer.text):
+    if reserved := _find(
+        r"(with (fencing|a quorum|the heartbeat disk's vote)|after that repair|if they can)[^\n]*, \d+ of", answer.text
+    ):
         promised = set()
     if promised != would_go and not _admits_doubt(truth, answer):
         yield f"promises {sorted(promised)}, but {sorted(would_go)} would go"

@@ -60,14 +60,14 @@ def test_settings_that_hide_a_running_vm_start_it_nowhere_else() -> None:
         n1, _, n3 = made.cluster.nodes
         start_unlocked(made, "raw", n3)
         restart_daemon_with(n3, "[vms]\n", '[vms]\nmanage = "tagged"\n')
-        wait_for(lambda: "not in our care any more" in listed(n1, "raw"), "the list says what it is")
+        wait_for(lambda: "not protected, because" in listed(n1, "raw"), "the list says what it is")
         assert "n3" in listed(n1, "raw")
         stays(lambda: made.witness.running_on("raw") == ["n3"], "it stays where it is, and runs nowhere else", 8)
         assert "not managed; runs on n3" in refused(n1, "vm", "start", "raw", "--on", "n1")
         assert made.witness.starts("raw") == 1
         assert "raw" not in n1.hypervisor.states()
         restart_daemon_with(n3, 'manage = "tagged"\n', "")
-        wait_for(lambda: "not in our care any more" not in listed(n1, "raw"), "it is in the cluster's care as before")
+        wait_for(lambda: "not protected, because" not in listed(n1, "raw"), "it is in the cluster's care as before")
         assert made.runs_on("raw", n3) is n3
         assert made.witness.starts("raw") == 1
 

@@ -139,7 +139,7 @@ def test_a_drain_ends_with_libvirts_reason_and_the_next_one_does_not_repeat_it()
         assert "No such file or directory" in failed.stderr
         n3.run(["mv", f"{image}.away", image])
         done = n2.cli("drain", "n3", timeout=300)
-        assert done.stdout.endswith("n3 is in maintenance, and no VM runs there\n")
+        assert done.stdout.endswith("n3 is drained, and safe to switch off\n")
         assert "No such file" not in done.stdout + done.stderr + n1.cli("vm", "list").stdout
         made.runs_on("web", n1, n2)
 

@@ -56,7 +56,7 @@ def why_usual_timeout(s: VmsScope, config: IsolationConfig) -> str:
     if s.local_file.cluster.device and not s.local_file.cluster.arbiter:
         return "the timeout also limits an outage of the quorum device"
     stalled = [name for name, each in s.instances.vms.items() if each.foreign and _is_on_a_share(each.vm, config)]
-    return f"an isolation would stall the unmanaged VM {min(stalled)}" if stalled else ""
+    return f"an isolation would stall {min(stalled)}, which is not protected" if stalled else ""
 
 
 def _is_on_a_share(vm: Vm, config: IsolationConfig) -> bool:
