@@ -44,8 +44,11 @@ def _send_request(
     The timeout is the session's timeout plus `takes_s` seconds. If `takes_s` is None, there is no timeout.
     """
     number = link.last_id = link.last_id + 1
+    frame = {"id": number, "verb": verb, "args": args}
+    if link.user:
+        frame["user"] = link.user
     try:
-        link.unsent += encode({"id": number, "verb": verb, "args": args})
+        link.unsent += encode(frame)
     except FrameError as error:
         raise link.fail(str(error)) from None
     if takes_s is not None and link.unflushed:  # earlier messages may still be queued, and delay this request

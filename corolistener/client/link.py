@@ -15,9 +15,10 @@ import sys
 import time
 from collections import deque
 
+from corolistener.client.person import find_user
 from corolistener.client.records import EVENTS, Event, Message, Slow
 from corolistener.errors import CorolistenerError
-from corolistener.wire.control.frames import Decoder, FrameError, encode
+from corolistener.wire.control.frames import ADMIN, Decoder, FrameError, encode
 
 TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
@@ -51,6 +52,7 @@ class Link:
     def __init__(self, path: str, timeout_s: float, name: str | None) -> None:
         self.path, self.timeout_s = path, timeout_s
         self.name = name or ascii(os.path.basename(sys.argv[0]).lstrip("-"))[1:-1][:64] or "python"
+        self.user = find_user() if os.path.basename(path) == ADMIN else ""
         self.changed: Callable[[], None] = lambda: None
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.socket.setblocking(False)

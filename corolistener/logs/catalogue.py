@@ -44,6 +44,14 @@ HISTORY: dict[str, Entry] = {
         "Free up space in the run directory, and restart the daemon.",
         fields=("why",),
     ),
+    "incident-crash": Entry(
+        DEBUG,
+        "A VM has crashed, and stays down. This starts an incident.",
+        fields=("incident", "vm", "node", "silent_ms", "why"),
+    ),
+    "incident-crash-over": Entry(
+        DEBUG, "A VM that has crashed runs again, or no longer needs to.", fields=("incident", "vm", "node", "state", "ms")
+    ),
     "incident-failure": Entry(
         DEBUG,
         "A duty, an uplink or a ring link has failed, or the master has handed over. This starts or extends an incident.",
@@ -750,7 +758,14 @@ CATALOGUE: dict[str, Entry] = {
         "Bring back a node with a replica, or set up replication on the master.",
         fields=("node",),
     ),
-    "request": Entry(INFO, "An operator has made the request shown.", fields=("verb", "uid", "pid")),
+    "request": Entry(
+        INFO,
+        "An operator has made the request shown. `user` is the person, if not root.",
+        fields=(
+            *("verb", "uid", "pid", "user"),
+            *("vm", "node", "to", "name", "action", "on", "drain", "live", "force", "dry_run", "confirmed"),
+        ),
+    ),
     "ring": Entry(INFO, "corosync has formed a ring of these nodes.", fields=("ring", "nodes")),
     "ring-link-down": Entry(
         WARNING,
@@ -960,6 +975,7 @@ CATALOGUE: dict[str, Entry] = {
     "vm-autostart-off": Entry(
         INFO, "Autostart was disabled for a VM, because the cluster, not libvirt, decides where the VM starts.", fields=("vm",)
     ),
+    "vm-began": Entry(INFO, "libvirt has started a VM on this node: it was booted or restored.", fields=("vm", "how")),
     "vm-bound": Entry(
         WARNING,
         "A VM can be migrated, but no other node can start it: its firmware variables or its TPM state cannot be copied.",
@@ -1002,6 +1018,7 @@ CATALOGUE: dict[str, Entry] = {
         "Delete the item named in the log entry from this node if it is not needed, then run `virsh undefine NAME`.",
         fields=("vm", "why"),
     ),
+    "vm-ended": Entry(INFO, "A VM on this node is off: after a shutdown, destroyed or saved.", fields=("vm", "how")),
     "vm-failed": Entry(
         ERROR,
         "An operation on a VM has failed, for the reason shown. It will be retried.",
@@ -1066,7 +1083,7 @@ CATALOGUE: dict[str, Entry] = {
         "`corolistener vm migrate NAME --cancel` aborts it. If it does not end, restart the libvirtd that hangs.",
         fields=("vm", "to", "why"),
     ),
-    "vm-moved": Entry(INFO, "A VM has moved to another node.", fields=("vm", "node", "generation")),
+    "vm-moved": Entry(INFO, "A VM has moved to another node.", fields=("vm", "node", "generation", "was", "live")),
     "vm-moves": Entry(INFO, "A VM has started moving to another node.", fields=("vm", "node", "to", "live")),
     "vm-not-moved": Entry(
         WARNING,
@@ -1161,6 +1178,9 @@ CATALOGUE: dict[str, Entry] = {
         fields=("vm", "node", "why"),
     ),
     "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
+    "vm-stopped": Entry(
+        INFO, "The daemon has removed the instance of a VM from this node, also after a migration.", fields=("vm", "generation")
+    ),
     "vm-suspended": Entry(INFO, "A VM is suspended.", fields=("vm", "generation")),
     "vms-uri-kept": Entry(
         ERROR,

@@ -4,7 +4,7 @@ import json
 import re
 
 NODES = frozenset(("node", "nodes", "members", "former", "belongs", "was", "by", "lost"))
-"""The log fields that contain node ids. The field `to` contains a node id only in entries about VMs."""
+"""The log fields that contain node ids. The field `to` contains a node id only in entries about VMs and requests."""
 
 _PLAIN = re.compile(r"[!#-<>-\[\]-~]+")
 
@@ -27,7 +27,7 @@ def _quote_value(value: str) -> str:
 
 def node_id_fields(code: str) -> frozenset[str]:
     """Return the names of the log fields whose values are comma-separated node ids."""
-    return NODES | {"to"} if code.startswith("vm-") else NODES
+    return NODES | {"to"} if code.startswith("vm-") or code == "request" else NODES
 
 
 def mentioned_nodes(code: str, fields: tuple[tuple[str, str], ...]) -> tuple[str, ...]:

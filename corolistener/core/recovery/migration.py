@@ -81,7 +81,8 @@ def _conclude_move(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instan
     if ending is Ending.WAIT:
         return None
     if ending is Ending.AT_TARGET:
-        return _log_move_and_clear_retries(s, replace(_with_move_ended_on(row, row.to), vm=needs.without_hold_ties(row.vm)))
+        moved = replace(_with_move_ended_on(row, row.to), vm=needs.without_hold_ties(row.vm))
+        return _log_move_and_clear_retries(s, moved, row.node, live=True)
     if destination is Destination.SUSPENDED:
         return _resolve_suspended_on_target(s, row, lost, now)
     if source is Source.GONE and (tied := _restart_if_state_uncopied(s, row, lost, now)) is not None:
@@ -211,6 +212,8 @@ def _restart_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
         replace(
             _with_move_ended_on(row, row.to), generation=row.generation + 1, on=row.on and not _was_shut_down_by_user(s, row)
         ),
+        row.node,
+        live=False,
     )
 
 
@@ -224,10 +227,10 @@ def _wait_for_late_reports(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     return now >= s.planning.in_transit_since.setdefault(row.vm.name, now) + IN_TRANSIT_MS
 
 
-def _log_move_and_clear_retries(s: RecoveryScope, row: Placed) -> Placed:
+def _log_move_and_clear_retries(s: RecoveryScope, row: Placed, was: NodeId, live: bool) -> Placed:
     s.planning.failed_to.pop(row.vm.name, None)
     s.planning.spare_attempts.pop(row.vm.name, None)
-    s.out.log(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation)
+    s.out.log(NoteCode.VM_MOVED, vm=row.vm.name, node=row.node, generation=row.generation, was=was, live=live)
     return row
 
 

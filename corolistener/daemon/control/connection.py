@@ -24,6 +24,7 @@ from corolistener.wire.control.frames import LENGTH, QUEUED, Decoder, FrameError
 REQUESTS = 16
 """Maximum number of unanswered requests per connection. Further requests are refused with the error `busy`."""
 READ = 64 * 1024
+USER_MOST = 64
 TURN_S = 0.001
 """Maximum seconds that a connection spends reading port messages in one time slice. Reading a request ends the slice early."""
 PIECES = 256
@@ -125,7 +126,7 @@ class Connection:
                 elif "cancel" in frame:
                     self._cancel_request(frame["cancel"])
                 elif not self._gone:
-                    self._start_request(*parse_request(frame))
+                    self._start_request(*parse_request(frame), frame.get("user"))
             except FrameError as error:
                 self._log_about_client("control-bad-frame", why=str(error))
                 self._send_error(error.number, "bad-frame", str(error))
@@ -154,11 +155,12 @@ class Connection:
         self._budget.mark_active(self)
         return frame
 
-    def _start_request(self, number: int, verb: str, args: Frame) -> None:
+    def _start_request(self, number: int, verb: str, args: Frame, user: object) -> None:
         if len(self._tasks) >= REQUESTS:
             self._send_error(number, "busy", f"{REQUESTS} requests of this connection are still pending")
             return
-        request = Request(verb, args, self.session, lambda fields: self._send_progress(number, fields))
+        person = replace_control_characters(user[:USER_MOST]) if isinstance(user, str) and self.session.peer.admin else ""
+        request = Request(verb, args, self.session, lambda fields: self._send_progress(number, fields), person)
         task = self._loop.create_task(self._run_request_charged(number, request))
         self._tasks[task] = number
         task.add_done_callback(self._on_request_done)

@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from corolistener.daemon.control.audit import describe_request
 from corolistener.daemon.control.budgets import ADMINS, PROGRAMS, READERS, Budget, Snapshots
 from corolistener.daemon.control.connection import Connection
 from corolistener.daemon.control.sessions import Peer, Request, Sessions
@@ -172,7 +173,7 @@ class ControlServer:
             raise RequestRefused("not-permitted", f"{name} requires the client socket: use connect()")
         validate_arguments(name, request.args)
         if verb.audited:
-            self._note("request", {"verb": name, "uid": str(peer.uid), "pid": str(peer.pid)})
+            self._note("request", describe_request(request))
 
         async def run_handler() -> bytes:
             return compact_json(await handler(request) or {})

@@ -57,12 +57,16 @@ class Session:
 
 
 class Request(NamedTuple):
-    """A client request that has passed the permission check. `progress` sends a progress report to the client."""
+    """A client request that has passed the permission check. `progress` sends a progress report to the client.
+
+    `user` is the person behind a client of the admin socket (client/person), or ''.
+    """
 
     verb: str
     args: Frame
     session: Session
     progress: Callable[[Frame], None]
+    user: str = ""
 
 
 class Sessions:

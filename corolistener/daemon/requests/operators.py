@@ -519,7 +519,7 @@ class Operators:
 
     def _describe_requester(self, request: Request) -> str:
         return (
-            f"{_format_uid(request.session.peer.uid)} at "
+            f"{request.user or _format_uid(request.session.peer.uid)} at "
             f"{node_display_name(self.node.core.config_file_states().nodes, self.node.config.me)}"
         )
 

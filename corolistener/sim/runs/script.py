@@ -494,7 +494,10 @@ def shown(what: Note | Answer | TicketedAction | str) -> str | None:
         case Note(code=code):
             if code in HIDDEN:
                 return None
-            return " ".join([code.value, *(f"{name}={value}" for name, value in what.fields if name != "sha" and value != "")])
+            hidden = ("was", "live") if code is NoteCode.VM_MOVED else ("sha",)  # `vm-moves` has shown them
+            return " ".join(
+                [code.value, *(f"{name}={value}" for name, value in what.fields if name not in hidden and value != "")]
+            )
         case Answer():
             fields = " ".join(f"{name}={value}" for name, value in what.fields if value != "")
             return f"answers {'at last' if what.done else 'meanwhile'}: {what.code} {fields}".rstrip()

@@ -10,6 +10,8 @@ and gets any number of progress frames and then exactly one answer, all with its
     {"id": 1, "ok": {...}}
     {"id": 1, "error": {"code": "not-permitted", "text": "..."}}  `code` is stable, `text` is human-readable
 
+On the admin socket, a request may also have "user": the name of the person who asks, for the history.
+
 Answers to different ids may arrive in any order. A frame that is not a valid request gets the error `bad-frame`, with the
 frame's id, or with id null if no id can be read. If a frame announces too large a length, the daemon closes the connection
 after that error, because the start of the next frame is unknown.
