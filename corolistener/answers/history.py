@@ -19,22 +19,23 @@ class Event(TypedDict):
 class Failure(TypedDict):
     """One failure in an incident."""
 
-    kind: Annotated[str, "What failed: nodes, power (no daemon was left), duty, handover, uplink, ring-link or storage."]
+    kind: Annotated[str, "What failed: nodes, power (no daemon was left), duty, handover, uplink, ring-link, storage or crash."]
     nodes: Annotated[list[int], "Ids of the nodes concerned. A handover has the former and the next master."]
-    what: Annotated[str, "The duty (address, database or service), the device, or the link's number. Otherwise empty."]
+    what: Annotated[str, "The duty (address, database or service), the device, the link's number or the VM; or empty."]
     why: Annotated[str, "The reason that the node reported, or an empty string."]
 
 
 class Incident(TypedDict):
     """A failure, and all further failures before the cluster had recovered."""
 
-    id: Annotated[str, "Id of the incident. It is the cluster's last `epoch` before a loss, or the `epoch` and a number."]
+    id: Annotated[str, "Id of the incident. It is the cluster's last `epoch` before a loss, or the `epoch` and numbers."]
     began: Annotated[str, "Time of the last sign of life before the failure, in UTC (ISO 8601)."]
     ms: Annotated[int | None, "Duration of the incident in milliseconds. Null if no end is recorded."]
     superseded: Annotated[bool, "True if no end is recorded, but a later incident shows that this one is not ongoing."]
     lost: Annotated[list[int], "Ids of the lost nodes."]
     quorum_kept: Annotated[bool, "Whether at least one responding node kept its lease during the incident."]
     failures: Annotated[list[Failure], "The distinct failures, oldest first."]
+    left_behind: Annotated[list[str], "The first 20 unprotected VMs that went down with their hosts."]
 
 
 class LastWords(TypedDict):
@@ -90,6 +91,9 @@ class Report(Incident):
 
     summary: Annotated[list[Milestone], "The main events of the incident."]
     vms: Annotated[list[Outage], "The VMs that did not run for some time."]
+    unprotected: Annotated[
+        list[Outage], "The unprotected VMs that went down with their hosts. `why` is why they were not protected."
+    ]
     manager: Annotated[list[Downtime], "The periods in which the manager did not serve."]
     lost_transactions: Annotated[
         int | None, "Commits that the new primary never received. Null without a database, or until all are counted."
@@ -113,6 +117,7 @@ class Events(TypedDict):
     """The answer to `events`."""
 
     events: Annotated[list[Event], "The newest events, oldest first."]
+    missing: Annotated[list[str], "Messages that name the nodes whose events are missing or incomplete."]
 
 
 class Revision(TypedDict):

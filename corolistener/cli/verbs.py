@@ -44,7 +44,7 @@ GROUPS = {
         "top": "show nodes, service, VMs with problems and the last events on one screen",
         "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
         "mirror": "disks with a copy on two hosts: list, create, grow, remove, repair, discard",
-        "events": "show the event history; --follow: show new events as they occur",
+        "events": "show what has happened on all hosts; --follow: show new events as they occur",
         "check": "check the settings, corosync.conf, this machine and the other nodes for problems",
         "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
         "web": "serve a read-only web page about the cluster, and metrics",

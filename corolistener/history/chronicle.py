@@ -23,11 +23,12 @@ from corolistener.core.protocol.actions import (
     SweepDefinitions,
 )
 from corolistener.core.protocol.events import Delivered, Event, Finished, HoldSeen, InstanceChanged, TimePassed
-from corolistener.core.protocol.log_codes import NodeLost, Note
+from corolistener.core.protocol.log_codes import NodeLost, Note, NoteCode
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.questions import Questions
 from corolistener.core.status.vms import Selection
 from corolistener.engine.journal import Entry
+from corolistener.history.crashes import Crashes
 from corolistener.history.incident_tracker import Tracker, Write
 from corolistener.history.memory import Findings, Memory
 from corolistener.history.overview import cluster_and_node_facts, is_waiting_to_run
@@ -63,6 +64,7 @@ class Chronicle:
     ) -> None:
         self._core, self._status, self._now, self._write = core, status, now, write
         self._tracker = Tracker(core, now, write, memory, findings.on_incident_ended)
+        self.crashes = Crashes(core, now, write, memory, findings.on_incident_ended)
         self._findings = findings
         self._waiting = {} if waiting is None else waiting
         self._heard: dict[NodeId, int] = {}
@@ -89,6 +91,8 @@ class Chronicle:
                     self._tracker.on_loss(action.loss, step.now, lambda node: self._heard.get(node, step.now))
                 if isinstance(action.loss, NodeLost):
                     self._findings.lost.add(action.loss.node)
+                if action.code is NoteCode.VM_CRASHED:
+                    self.crashes.on_protected_vm_crashed(dict(action.fields)["vm"], step.now)
                 news = True
             elif isinstance(action, SetDeadline):  # the master's pulse: the reason why a VM waits may change with time
                 news = news or bool(self._waiting)
@@ -97,7 +101,7 @@ class Chronicle:
                 news = True
         if news:
             self._tracker.observe_situation(step.now)
-        return news or self._tracker.has_due_failure(step.now)
+        return news or self._tracker.has_due_failure(step.now) or self.crashes.is_any_due(step.now)
 
     def _check_repeated_report(self, event: Event) -> bool:
         """Remember the hypervisor's report about a VM. Return whether the hypervisor only repeats its report, as it does every
@@ -148,8 +152,11 @@ class Chronicle:
                 self._write_entry("node-state", node=key, answer="null")
         self._reports = {name: each for name, each in self._reports.items() if name in seen}
         self._tracker.close_finished_incidents(seen)
+        if status["lease"]["valid"]:
+            self.crashes.end_forgotten(seen)
 
     def _track_waiting_vm(self, vm: Vm) -> None:
+        self.crashes.observe_protected_vm(vm, is_waiting_to_run(vm))
         if is_waiting_to_run(vm):
             self._waiting.setdefault(vm["name"], self._now())
         else:

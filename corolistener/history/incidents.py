@@ -6,6 +6,7 @@ in common. Their clocks are aligned by the last message between the two sides. T
 interval.
 """
 
+import heapq
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -16,6 +17,8 @@ from typing import NamedTuple
 
 from corolistener.effects.store.reader import Row
 from corolistener.effects.store.record import (
+    CRASH,
+    CRASH_OVER,
     FAILURE,
     INCIDENT_VM,
     LAST_WORDS,
@@ -26,9 +29,9 @@ from corolistener.effects.store.record import (
     parse_epoch,
 )
 
-ID = r"[0-9]+(\.[0-9]+){1,2}"
+ID = r"[0-9]+(\.[0-9]+){1,3}"
 """The pattern of an incident's id."""
-MARKS = (LOSS, FAILURE, OVER, LAST_WORDS)
+MARKS = (LOSS, FAILURE, OVER, LAST_WORDS, CRASH, CRASH_OVER)
 """The event codes from which `group_incidents` builds the list of incidents."""
 MILESTONES = (
     *(LOSS, FAILURE, OVER, INCIDENT_VM, MANAGER),
@@ -57,17 +60,21 @@ CAUSES = {
     "config-committed": ("config-offered", "sha"),
 }
 """Maps an event code to the code of the event that causes it on another node. The listed fields must match in both events."""
+LEFT_BEHIND = "vm-left-behind"
+NEAR_MS = 600_000
+"""A survivor logs LEFT_BEHIND within this time of the loss. The host may outlive its daemon, and the quorum may come late."""
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
 NODES, POWER, DUTY, HANDOVER, UPLINK, RING_LINK = "nodes", "power", "duty", "handover", "uplink", "ring-link"
 STORAGE = "storage"
+CRASHED = "crash"
 """The kinds of failures."""
 Boot = tuple[int, str]
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """One node's record of a failure: an event LOSS or FAILURE.
+    """One node's record of a failure: an event LOSS, FAILURE or CRASH.
 
     - `id`, `first`: the id of this failure, and of the first failure of the incident that the node had open.
     - `silent_ms`, `ms`: the time since the last sign of life, and since the beginning of that incident.
@@ -92,6 +99,8 @@ class Mark:
     @classmethod
     def from_row(cls, row: Row) -> "Mark":
         fields = row["fields"]
+        if row["code"] == CRASH:
+            fields = fields | {"first": fields["incident"], "kind": CRASHED, "what": fields["vm"], "duties": ""}
         return cls(
             row=row,
             id=fields["incident"],
@@ -152,7 +161,12 @@ class Incident:
     @property
     def master(self) -> int | None:
         """The master at the end of the incident."""
-        return int(self.ends[0]["fields"]["master"]) if self.ends else None
+        return int(self.ends[0]["fields"]["master"]) if self.ends and not self.crashed_vm else None
+
+    @property
+    def crashed_vm(self) -> str:
+        """The VM if the incident is its crash, else ''. Such an incident can overlap with other incidents."""
+        return self.marks[0].what if self.marks[0].kind == CRASHED else ""
 
     @property
     def of_links(self) -> bool:
@@ -211,7 +225,37 @@ def group_incidents(rows: Sequence[Row]) -> list[Incident]:
         # A node that joined during the incident knows neither its beginning nor all affected VMs.
         joined = {each.by for each in own if each.first == part != incident.id}
         incident.ends = _select_end_events([each for each in about[OVER, part] if each["node"] not in joined], own)
-    return found
+    crashes = [
+        Incident(part, [Mark.from_row(own[0])], about.get((CRASH_OVER, part), []))
+        for (code, part), own in about.items()
+        if code == CRASH
+    ]
+    crashes.sort(key=_began)
+    return list(heapq.merge(found, crashes, key=_began))
+
+
+def _began(incident: Incident) -> datetime:
+    return incident.marks[0].began
+
+
+def find_left_behind(incidents: Sequence[Incident], rows: Iterable[Row]) -> dict[Incident, list[Row]]:
+    """Return the events LEFT_BEHIND of each incident, one for each VM, sorted by name.
+
+    An event belongs to the nearest loss of the VM's host that its node has recorded in the same boot. A host that was shut
+    down in good order also leaves VMs behind, but is no incident.
+    """
+    marks = defaultdict[tuple[Boot, int], list[tuple[Mark, Incident]]](list)
+    for incident in incidents:
+        for mark in incident.marks:
+            for node in mark.nodes:
+                marks[_boot_key(mark.row), node].append((mark, incident))
+    found = defaultdict[Incident, dict[tuple[str, str], Row]](dict)
+    for row in rows:
+        fields = row["fields"]
+        near = {abs(mark.row["boot_ms"] - row["boot_ms"]): owner for mark, owner in marks[_boot_key(row), int(fields["node"])]}
+        if near and (min(near) <= NEAR_MS or int(fields["node"]) == row["node"]):
+            found[near[min(near)]].setdefault((fields["vm"], fields["node"]), row)
+    return {incident: [own[key] for key in sorted(own)] for incident, own in found.items()}
 
 
 def _mark_sort_key(mark: Mark) -> tuple[bool, bool, int]:

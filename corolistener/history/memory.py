@@ -66,6 +66,14 @@ class Open(msgspec.Struct):
         return [{"kind": each.kind, "nodes": each.nodes, "what": each.what, "why": ""} for each in self.failures]
 
 
+class Crash(msgspec.Struct):
+    """A VM that has crashed on this node at the time `at`, and is still down. `id` is empty until that is an incident."""
+
+    at: int
+    protected: bool = True
+    id: str = ""
+
+
 class Memory(msgspec.Struct):
     """The tracker's state.
 
@@ -74,6 +82,7 @@ class Memory(msgspec.Struct):
     - `outage`: the open incident that concerns the manager or VMs. `network`: the open incident of links.
     - `down_at`: the last sign of life of the previous boot, in ms since this boot; None if the machine has not gone down.
     - `blackout`: the loss of power before this boot, until it is known which nodes it has hit.
+    - `crashes`: by the name of the VM. `crash_serial` counts those that were incidents.
     """
 
     epoch: tuple[int, int] = (0, 0)
@@ -85,6 +94,8 @@ class Memory(msgspec.Struct):
     down_at: int | None = None
     boots: tuple[tuple[NodeId, str], ...] = ()
     blackout: Loss | None = None
+    crashes: dict[str, Crash] = {}
+    crash_serial: int = 0
 
 
 class Findings:
@@ -162,6 +173,8 @@ def load_memory(data: object, alive: float, boot: str, booted: float, now: int) 
         down_at = min(now, round((alive - booted) * 1000))  # the wall clock may be wrong after the boot
         for each in filter(None, (memory.outage, memory.network)):
             each.began = down_at - max(0, round((alive - stored.booted) * 1000) - each.began)
+        for crash in memory.crashes.values():
+            crash.at = down_at - max(0, round((alive - stored.booted) * 1000) - crash.at)
         memory.down_at = None if memory.left else down_at
         memory.blackout = None  # the nodes that stayed up record it; without any, this boot finds a new one
     return memory

@@ -1177,7 +1177,6 @@ CATALOGUE: dict[str, Entry] = {
         "Check the VM's log in /var/log/libvirt. Start it with `virsh start NAME`, or run `corolistener vm dismiss NAME`.",
         fields=("vm", "node", "why"),
     ),
-    "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
     "vm-stopped": Entry(
         INFO, "The daemon has removed the instance of a VM from this node, also after a migration.", fields=("vm", "generation")
     ),

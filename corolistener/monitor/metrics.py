@@ -21,7 +21,7 @@ from corolistener.answers.status import Status
 from corolistener.client import ClientError
 from corolistener.diagnosis.rule import RULES
 from corolistener.errors import RequestRefused
-from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
+from corolistener.history.incidents import CRASHED, RING_LINK, STORAGE, UPLINK
 from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
 from corolistener.text import health_text, hold_text, mirror_text, render, vm_text
@@ -200,9 +200,9 @@ class Metrics(Collector):
 
 
 def _ended_takeovers(snapshot: Snapshot) -> list[Incident]:
-    """Return the incidents that have ended, except those of links and storages, which last until an operator repairs them."""
+    """Return the incidents that have ended, except those of links, storages and crashed VMs, which await a repair."""
     ended = (each for each in snapshot.incidents if each["ms"] is not None)
-    return [each for each in ended if any(it["kind"] not in (UPLINK, RING_LINK, STORAGE) for it in each["failures"])]
+    return [each for each in ended if any(it["kind"] not in (UPLINK, RING_LINK, STORAGE, CRASHED) for it in each["failures"])]
 
 
 def _has_quorum_and_lease(status: Status) -> bool:

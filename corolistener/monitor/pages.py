@@ -18,7 +18,7 @@ from corolistener.diagnosis.verdict import judge_cluster
 from corolistener.diagnosis.vms import count_unprotected, unknown_vm_lines
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
-from corolistener.monitor.snapshot import Snapshot, Watcher
+from corolistener.monitor.snapshot import EVENTS_S, Snapshot, Watcher
 from corolistener.monitor.timeline import Picture
 from corolistener.text import (
     database_text,
@@ -66,13 +66,17 @@ class View:
 
     async def _fetch_report(self, incident: Incident, wait_s: float = WAIT_S) -> Answer:
         # A lost node's own events arrive when it is back, and that changes the epoch.
-        basis, keep_s = (incident, self.status["epoch"]), ONGOING_S if incident["ms"] is None else 5 * KEEP_S
+        basis, keep_s = (
+            (incident, self.status["epoch"], incident.get("left_behind") and self.snapshot.revision),
+            ONGOING_S if incident["ms"] is None else 5 * KEEP_S,
+        )
         answer = await self._ask_daemon("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
         outdated = answer.value and (answer.value["ms"], answer.value["failures"]) != (incident["ms"], incident["failures"])
         return Answer() if outdated else answer  # the chart must not contradict its headline
 
-    async def _fetch_events(self, **about: object) -> Answer:
-        return await self._ask_daemon("events", about, self.snapshot.events[-1:])
+    async def _fetch_events(self, plain: bool = True, wait_s: float = WAIT_S, **about: object) -> Answer:
+        basis = (self.snapshot.newest, self.snapshot.revision)
+        return await self._ask_daemon("events", {"plain": plain, **about}, basis, EVENTS_S, wait_s)
 
     def _paginate(self, rows: list[Any]) -> Data:
         last, asked = max(1, -(-len(rows) // ROWS)), self.query_parameter("page")[:9]
@@ -95,6 +99,7 @@ class View:
             "duties": healthy_duties(self.status),
             "latest": latest,
             "report": latest and await self._fetch_report(latest, 0.05),
+            "events": await self._fetch_events(wait_s=0.05, most=13),
         }
 
     async def node(self) -> Data:
@@ -141,20 +146,20 @@ class View:
         if found is None:
             raise Missing(self.snapshot.no_history or f"No incident {self.query_parameter('id')!r} is known.")
         report = await self._fetch_report(found)
-        return {"incident": found, "report": report, "paged": self._paginate(report.value["vms"] if report.value else [])}
+        rows = incident_text.outage_rows(report.value, self.names) if report.value else []
+        return {"incident": found, "report": report, "paged": self._paginate(rows)}
 
     async def events(self) -> Data:
-        answer, words = await self._fetch_events(), self.query_parameter("text").casefold().split()
-        shown = {"all": lambda _: True, "problems": lambda each: each["severity"] != "INFO"}.get(
-            self.query_parameter("show"), event_text.is_noteworthy
-        )
-        events = [each for each in filter(shown, (answer.value or {}).get("events", ())) if self._mentions_all(each, words)]
+        show = self.query_parameter("show")
+        words = self.query_parameter("text").casefold().split()
+        answer = await self._fetch_events(plain=show != "all")
+        events = [each for each in (answer.value or {}).get("events", ()) if self._mentions_all(each, words)]
+        if show == "problems":
+            events = [each for each in events if each["severity"] != "INFO"]
         return {"events": answer, "shown": events}
 
     def _mentions_all(self, event: Event, words: list[str]) -> bool:
-        text = (
-            f"{vm_text.node_name(self.names, event['node'])} {event['code']} {event_text.describe_event(event, self.names)}"
-        ).casefold()
+        text = (f"{event['code']} {event_text.describe_event(event, self.names)}").casefold()
         return all(word in text for word in words)
 
     async def plan(self) -> Data:
@@ -229,7 +234,6 @@ class Pages:
             "duration": render.duration,
         }
         self._templates.filters["clock"] = _format_time_or_date
-        self._templates.tests["told"] = event_text.is_noteworthy
         self._templates.filters["quoted"] = lambda text: quote(text, safe="", errors="replace")
         for name in self._templates.list_templates():
             self._templates.get_template(name)

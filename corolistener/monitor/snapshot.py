@@ -23,7 +23,7 @@ from corolistener.answers.status import Status
 from corolistener.answers.vms import Carrier, Failover, Unprotected, UnprotectedRows, Vm, VmCounts
 from corolistener.client import ClientError, aio
 from corolistener.diagnosis.problems import find_problems, vm_counts
-from corolistener.effects.store.record import FAILURE, LOSS, OVER
+from corolistener.effects.store.record import CRASH, CRASH_OVER, FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
 from corolistener.text import tolerance, unprotected_text, vm_text
@@ -33,7 +33,7 @@ RENEW_S = 120.0
 """The VMs are fetched after this time even if no change was noticed."""
 REST = 3
 """After a fetch, a part's pause is longer by this many times the duration of the fetch, up to STALE_S."""
-PAGE, NAMES_MOST, EVENTS = 250, 100, 80
+PAGE, NAMES_MOST, EVENTS = 250, 100, 30
 FORECAST_S = 0.02
 """After a change of a few VMs, the forecast of losses may be older by this time for each VM, because it reads all VMs."""
 SLOW_S = 30.0
@@ -41,7 +41,13 @@ SLOW_S = 30.0
 SPREAD_S = 0.1
 """The longest random delay for each node before the incidents are fetched again. Otherwise all nodes would ask all nodes at
 once, in the middle of a takeover."""
-MARKS = [LOSS, FAILURE, OVER]
+MARKS = [LOSS, FAILURE, OVER, CRASH, CRASH_OVER, "vm-left-behind"]
+EVENTS_S = 10.0
+"""`top` merges the events again after this time, because the entries of other nodes do not show in this node's store."""
+CRASH_S = 6.0
+"""While VMs are down, the incidents are fetched three times at this interval, because only a VM's node records its crash."""
+AGAIN_S = 30.0
+"""The incidents are fetched at this interval while the records of a member are out of reach."""
 
 log = logging.getLogger(__name__)
 
@@ -58,9 +64,10 @@ class Snapshot:
     - `revision`: grows whenever the VMs were fetched.
     - `tolerance`: None without a quorum or without VMs.
     - `summary`, `failover`: further input of the diagnosis; None before the first answer.
-    - `events`: the newest events of this node, oldest first.
+    - `events`: the newest plain events of all nodes, oldest first, if the watcher keeps them.
+    - `newest`: the newest event of this node. It shows when to ask for events again.
     - `incidents`: those of all nodes, oldest first. `recalled` is False until they have arrived.
-    - `no_history`: why events or incidents are missing.
+    - `no_history`: why incidents are missing, or whose records are out of reach.
     """
 
     status: Status | None = None
@@ -77,6 +84,7 @@ class Snapshot:
     summary: VmCounts | None = None
     failover: Failover | None = None
     events: Sequence[Event] = ()
+    newest: Sequence[Event] = ()
     incidents: Sequence[Incident] = ()
     recalled: bool = False
     no_history: str = ""
@@ -110,10 +118,12 @@ class Snapshot:
 class Watcher:
     """Keeps `snapshot` current while `run` runs. `run_dir` is the directory of the daemon's sockets.
 
-    `corolistener services` lists the sessions under `name`.
+    `corolistener services` lists the sessions under `name`. Merged events cost a process, so only `keeps_events` fetches them.
     """
 
-    def __init__(self, run_dir: str, name: str = "web") -> None:
+    def __init__(self, run_dir: str, name: str = "web", keeps_events: bool = False) -> None:
+        self._keeps_events = keeps_events
+        self._down_since = 0.0
         self.snapshot = Snapshot()
         self._run_dir, self._name = run_dir, name
         self._answered = asyncio.Event()
@@ -263,16 +273,31 @@ class Watcher:
 
     async def _refresh_events(self, daemon: aio.Client) -> None:
         with contextlib.suppress(RequestRefused):  # `_refresh_incidents` reports why
-            self._update_snapshot(events=(await daemon.request("events", {"most": EVENTS}))["events"])
+            newest = (await daemon.request("events", {"most": 1, "local": True}))["events"]
+            self._update_snapshot(newest=newest)
+            basis = (newest, self.snapshot.revision, time.monotonic() // EVENTS_S)
+            if self._keeps_events and self._record_basis("_refresh_events", basis):
+                self._update_snapshot(events=(await daemon.request("events", {"most": EVENTS, "plain": True}))["events"])
+
+    def _remote_incident_basis(self) -> object:
+        """Return what changes when another node may have incidents that this node's store does not show."""
+        snapshot = self.snapshot
+        now = time.monotonic()
+        down = [name for name, vm in snapshot.vms.items() if vm["on"] and vm["state"] != "running" and not vm["to"]]
+        if self._record_basis("down", down):
+            self._down_since = now
+        rounds = min((now - self._down_since) // CRASH_S, 3) if down else 0
+        is_whole = snapshot.status is not None and all(each["member"] for each in snapshot.status["nodes"])
+        return rounds, now // AGAIN_S if snapshot.no_history and is_whole else None
 
     async def _refresh_incidents(self, daemon: aio.Client) -> None:
         try:
-            marks = await daemon.request("events", {"most": 1, "codes": MARKS})
-            if self._record_basis("_refresh_incidents", (marks, self.snapshot.status and self.snapshot.status["epoch"])):
+            marks = await daemon.request("events", {"most": 1, "codes": MARKS, "local": True})
+            basis = (marks, self.snapshot.status and self.snapshot.status["epoch"], self._remote_incident_basis())
+            if self._record_basis("_refresh_incidents", basis):
                 await asyncio.sleep(random.uniform(0, SPREAD_S * len(self.snapshot.carriers)))
-                self._update_snapshot(
-                    incidents=(await daemon.request("incidents", {}))["incidents"], recalled=True, no_history=""
-                )
+                found = await daemon.request("incidents", {})
+                self._update_snapshot(incidents=found["incidents"], recalled=True, no_history="; ".join(found["missing"]))
         except RequestRefused as refusal:
             self._seen.pop("_refresh_incidents", None)
             self._update_snapshot(no_history=refusal.why)

@@ -57,6 +57,7 @@ class Picture:
         times = [each["ms"] for each in report["summary"]] + [each["up_ms"] or each["down_ms"] for each in periods]
         self._end = max(report["ms"] or 0, *times, 100)
         self.lanes = [*self._node_lanes(report), *self._manager_lanes(report["manager"]), *self._vm_lanes(report["vms"])]
+        self.lanes += self._unprotected_lanes(report.get("unprotected", []))
         self.markers: list[Marker] = []
         over: list[Milestone] = [] if report["ms"] is None else [{"ms": report["ms"], "text": "the incident is over"}]
         for each in sorted(report["summary"] + over, key=lambda each: each["ms"]):
@@ -107,6 +108,14 @@ class Picture:
             then = self._describe_new_nodes(group) if worst["state"] == "running" or worst["up_ms"] is None else worst["state"]
             lanes.append(Lane(name or vm_text.format_count(len(group)), bars, then, name))
         return lanes
+
+    def _unprotected_lanes(self, vms: list[Outage]) -> list[Lane]:
+        """Return one lane for the unprotected VMs. They wait for a person, so their time would dwarf the failover."""
+        if not vms:
+            return []
+        name = vms[0]["vm"] if len(vms) == 1 else ""
+        state = "still down" if any(each["up_ms"] is None for each in vms) else "started later"
+        return [Lane(name or vm_text.format_count(len(vms)), [self._make_bar(0, None, f"not protected, {state}")], vm=name)]
 
     def _describe_new_nodes(self, periods: list[Outage] | list[Downtime]) -> str:
         nodes = {each["node"] for each in periods if each["up_ms"] is not None}

@@ -2,9 +2,12 @@
 
 from collections.abc import Iterator
 from math import ceil
+from typing import cast
 
 from corolistener.answers import history as answers
-from corolistener.history.incidents import DUTY, HANDOVER, NODES, POWER, STORAGE, UPLINK
+from corolistener.core.protocol import commands
+from corolistener.effects.store.reader import Row
+from corolistener.history.incidents import CRASHED, DUTY, HANDOVER, NODES, POWER, STORAGE, UPLINK
 from corolistener.logs.line import format_code_and_fields, node_id_fields
 from corolistener.text import render, vm_text
 from corolistener.text.history_text import explain_log_code, format_offset, format_time, last_words_lines
@@ -23,6 +26,8 @@ def describe_failure(failure: answers.Failure, names: dict[int, str]) -> str:
         failure["what"],
         (vm_text.node_name(names, each) for each in failure["nodes"]),
     )
+    if kind == CRASHED:
+        return f"crash of {what} on {node}"
     if kind == DUTY:
         return f"failure of the {'cloud IP' if what == 'address' else what} on {node}"
     if kind == STORAGE:
@@ -45,7 +50,13 @@ def name_crashed_nodes(nodes: set[int], names: dict[int, str]) -> str:
 
 
 def summarize(frame: answers.Incident, names: dict[int, str]) -> str:
-    return summarize_failures(frame["failures"], names, frame["quorum_kept"])
+    """Return the failures of an incident, and the unprotected VMs that went down."""
+    text = summarize_failures(frame["failures"], names, frame["quorum_kept"])
+    left = frame.get("left_behind")  # an older daemon lacks the key
+    if not left:
+        return text
+    shown = vm_text.join_words(left) if len(left) <= NAMED_MOST else f"{', '.join(left[:NAMED_MOST])} and more"
+    return f"{text} (with the unprotected VM{'s' * (len(left) > 1)} {shown})"
 
 
 def summarize_failures(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
@@ -72,17 +83,29 @@ def table_lines(frame: answers.Incidents, names: dict[int, str]) -> Iterator[str
     rows = [
         (each["id"], format_time(each["began"]), format_length(each), summarize(each, names)) for each in frame["incidents"]
     ]
-    yield from render.table([("id", "began", "took", "what"), *rows]) if rows else [NONE]
+    if rows:
+        yield from render.table([("id", "began", "took", "what"), *rows])
+    else:
+        yield "the hosts that answer have no record of an incident" if frame["missing"] else NONE
     yield from frame["missing"]
+
+
+def still_down(frame: answers.Incident) -> list[answers.Outage]:
+    """Return the unprotected VMs of a report that are not known to have started again. A mere heading has none."""
+    outages = cast("list[answers.Outage]", frame.get("unprotected", []))
+    return [each for each in outages if each["up_ms"] is None]
 
 
 def headline(frame: answers.Incident, names: dict[int, str]) -> str:
     """Return the first line of a report."""
     end = format_length(frame) if frame["ms"] is None else f"over after {format_length(frame)}"
+    if down := [each["vm"] for each in still_down(frame)]:
+        end = f"{end}, but {vm_text.join_words(down, NAMED_MOST)} {'is' if len(down) == 1 else 'are'} still down"
     return f"incident {frame['id']}: {summarize(frame, names)} at {format_time(frame['began'])}; {end}"
 
 
-def report_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
+def report_lines(frame: answers.Report, names: dict[int, str], details: bool = True) -> Iterator[str]:
+    """Yield a report. `details` adds the log entries."""
     yield headline(frame, names)
     words = (last_words_lines(vm_text.node_name(names, each["node"]), each["fields"]) for each in frame["last_words"])
     parts = {
@@ -92,7 +115,7 @@ def report_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
         "what it cost": [*cost_lines(frame, names), *_outage_lines(frame, names)],
         "last words": [line for lines in words for line in lines],
         "what is missing": frame["missing"],
-        "what each node saw": list(_timeline_lines(frame["timeline"], names)),
+        "what each node saw": list(_timeline_lines(frame["timeline"], names)) if details else [],
     }
     for title, lines in parts.items():
         yield from ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ()
@@ -100,6 +123,8 @@ def report_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
 
 def describe_time_origin(frame: answers.Incident) -> str:
     """Return the moment from which the times of an incident count."""
+    if frame["failures"][0]["kind"] == CRASHED:
+        return "the crash"
     return "the last sign of life" if frame["failures"][0]["kind"] in (NODES, POWER) else "the failure was noticed"
 
 
@@ -117,7 +142,7 @@ def cost_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
 
 
 def _outage_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
-    vms = [outage_row(each, names) for each in frame["vms"]]
+    vms = outage_rows(frame, names)
     yield from render.table([("vm", "was on", "downtime", "then"), *vms]) if vms else ["no VM is known to have stopped"]
     if frozen := {each["fields"]["mirror"] for each in frame["timeline"] if each["code"] == "mirror-frozen"}:
         yield f"writes to these mirrors were frozen: {vm_text.join_words(sorted(frozen))}"
@@ -125,17 +150,28 @@ def _outage_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]
 
 def format_downtime(period: answers.Outage | answers.Downtime) -> str:
     if period["up_ms"] is None:
-        return "no end"
+        return "still down"
     ms = period["up_ms"] - period["down_ms"]
     return ("" if period["exact"] else "at most ") + (f"{ceil(ms / 100) / 10} s" if ms < 600_000 else render.duration(ms))
 
 
-def outage_row(vm: answers.Outage, names: dict[int, str]) -> tuple[str, ...]:
-    if vm["up_ms"] is None:
-        then = f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm NAME`"
-    else:
-        then = f"runs on {vm_text.node_name(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
-    return vm["vm"], vm_text.node_name(names, vm["was"]), format_downtime(vm), then
+def outage_rows(frame: answers.Report, names: dict[int, str]) -> list[tuple[str, ...]]:
+    """Return the name, the former host, the downtime and the outcome of each VM. The unprotected VMs come first."""
+    cause = "" if frame["failures"][0]["kind"] == CRASHED else "no node can take it: "
+    rows = []
+    for vm in frame.get("unprotected", []):  # an older daemon lacks the key
+        unprotected = f"not protected: {vm['why']}" if vm["why"] else "not protected"
+        rows.append((vm, unprotected if vm["up_ms"] is None else f"{_describe_outcome(vm, names)}; {unprotected}"))
+    for vm in frame["vms"]:
+        if vm["up_ms"] is not None:
+            rows.append((vm, _describe_outcome(vm, names)))
+        else:
+            rows.append((vm, cause + vm["why"] if vm["why"] else f"see `{commands.vm_command('show', vm['vm'])}`"))
+    return [(vm["vm"], vm_text.node_name(names, vm["was"]), format_downtime(vm), then) for vm, then in rows]
+
+
+def _describe_outcome(vm: answers.Outage, names: dict[int, str]) -> str:
+    return f"runs on {vm_text.node_name(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
 
 
 def _timeline_lines(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iterator[str]:
@@ -165,14 +201,14 @@ def _timeline_lines(steps: list[answers.TimelineEntry], names: dict[int, str]) -
         yield f"{format_offset(step['ms'])}  {nodes:{width}}  {text}{explain_log_code(step['code']) if new else ''}"
 
 
-def format_log_line(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> str:
+def format_log_line(step: answers.TimelineEntry | answers.Event | Row, names: dict[int, str]) -> str:
     """Return the log line of an event, with node ids replaced by node names."""
     return format_code_and_fields(step["code"], tuple(named_fields(step, names).items()))
 
 
-def named_fields(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> dict[str, str]:
+def named_fields(step: answers.TimelineEntry | answers.Event | Row, names: dict[int, str]) -> dict[str, str]:
     """Return the fields of an event, with node ids replaced by node names."""
     fields = dict(step["fields"])
-    for key in fields.keys() & node_id_fields(step["code"]):
+    for key in fields.keys() & {*node_id_fields(step["code"]), "without"}:
         fields[key] = ",".join(names.get(int(node), node) if node.isdecimal() else node for node in fields[key].split(","))
     return fields

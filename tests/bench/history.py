@@ -13,6 +13,7 @@ import time
 from pathlib import Path
 
 from daemon.chronicled import Chronicled
+from daemon.served_stores import served_stores
 from lab.node import daemon_argv
 
 from bench.figures import Figure
@@ -32,8 +33,8 @@ STOPWATCH = Path(__file__).with_name("stopwatch.py")
 FILL = """
 WITH RECURSIVE count(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM count WHERE n < :events)
 INSERT INTO event (process, number, time, boot, boot_ms, ring, node, severity, code, fields, vm, nodes)
-SELECT 'filled', n, strftime('%Y-%m-%d %H:%M:%f000', 'now', ((n - :events) * 86400.0 * :days / :events) || ' seconds'),
-       :boot, :ms + n, '1.8', 1, 'INFO', 'vm-started', printf('{"vm": "web%d", "node": "2"}', n % 100),
+SELECT 'filled' || :node, n, strftime('%Y-%m-%d %H:%M:%f000', 'now', ((n - :events) * 86400.0 * :days / :events) || ' seconds'),
+       :boot, :ms + n, '1.8', :node, 'INFO', 'vm-started', printf('{"vm": "web%d", "node": "2"}', n % 100),
        printf('web%d', n % 100), ',2,'
 FROM count
 """
@@ -42,6 +43,9 @@ RATE_NOTE = (
 )
 INCIDENT_NOTE = (
     "`incident show`: the whole process, with the events of five nodes in one store. A dead node adds 2 s of waiting."
+)
+MERGED_NOTE = (
+    "`events --last 50`, the whole process. Real pull servers on loopback serve the other two stores, on the same cores."
 )
 EVENTS_NOTE = f"`corolistener events --since 1h`: the whole process, spawn to exit; the events are spread over {DAYS} days."
 
@@ -54,6 +58,7 @@ def figures(rounds: int, quick: bool) -> list[Figure]:
             *written,
             asked(Path(directory, "filled.db"), rounds, QUICK_EVENTS if quick else EVENTS),
             incident(Path(directory, "day.db"), rounds, QUICK_EVENTS if quick else DAY_EVENTS),
+            *merged(Path(directory), rounds, QUICK_EVENTS if quick else DAY_EVENTS),
         ]
 
 
@@ -140,15 +145,33 @@ def incident(path: Path, count: int, events: int) -> Figure:
     return Figure(f"incident show, a day with {events} events", "ms", took, median=500, note=INCIDENT_NOTE)
 
 
+def merged(root: Path, count: int, events: int) -> list[Figure]:
+    """Compare the newest events of three nodes with those of one."""
+    with served_stores(root) as stores:
+        for node in (1, 2, 3):
+            Database(str(stores.store(node)), Limits(DAYS, events)).oldest_events(1)  # creates it
+            fill(stores.store(node), events, DAYS, node)
+        command = [daemon_argv()[0], "--config", str(stores.settings), "events", "--last", "50"]
+        stopwatch = [sys.executable, "-I", str(STOPWATCH), str(count), *command, "--local", "--", *command, "--all"]
+        one, three = json.loads(subprocess.run(stopwatch, stdout=subprocess.PIPE, check=True).stdout)
+    limit = round(2 * statistics.median(one))
+    return [
+        Figure(f"last 50 of {events} events, one node", "ms", tuple(one), note=MERGED_NOTE),
+        Figure("  merged from three such nodes: at most twice that", "ms", tuple(three), median=limit, note=MERGED_NOTE),
+    ]
+
+
+def fill(path: Path, events: int, days: int, node: int = 1, boot: str = "boot", ms: int = 0) -> None:
+    with contextlib.closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute(FILL, {"events": events, "days": days, "node": node, "boot": boot, "ms": ms})
+
+
 def timed(path: Path, count: int, events: int, days: int, *words: str, boot: str = "boot", ms: int = 0) -> tuple[float, ...]:
     """Add events of node 1 to the store, from `ms` after this boot on. Return the milliseconds of `count` runs of a command."""
-    connection = sqlite3.connect(path)
-    connection.execute(FILL, {"events": events, "days": days, "boot": boot, "ms": ms})
-    connection.commit()
-    connection.close()
+    fill(path, events, days, 1, boot, ms)
     settings = path.with_name("corolistener.toml")
     settings.write_text(f'[store]\nurl = "sqlite:///{path}"\n')
-    command = [daemon_argv()[0], "--config", str(settings), *words]
+    command = [daemon_argv()[0], "--config", str(settings), *words, "--local"]
     done = subprocess.run([sys.executable, "-I", str(STOPWATCH), str(count), *command], stdout=subprocess.PIPE, check=True)
     (took,) = json.loads(done.stdout)
     return tuple(took)

@@ -108,7 +108,7 @@ ON_BOTH_RACKS = (
     r"# corolistener check( \| grep \w+)?$",
     r"# corolistener (init|init --softdog)$",
     "# corolistener settings set (vms.shutdown|fencing.watchdog_module=softdog)",
-    "# (journalctl|corolistener events --all) ",
+    "# (journalctl|corolistener events --(details|code vm-start-refused)) ",
     "# systemctl (stop|enable) (?!after-ups|corosync corolistener|corolistener (corosync|&& umount))",
 )
 """These need a real host, but no preparation. tests/lab/rack/test_guide.py types them on both clusters."""

@@ -20,7 +20,7 @@ SHUTDOWN = (
 HELP = {
     "status": Help(READS, ("status", "status --watch")),
     "top": Help(READS, ("top", "top --once")),
-    "events": Help(READS, ("events --since 2h", "events --vm web --all", "events --follow")),
+    "events": Help(READS, ("events --since 2h", "events --vm web", "events --follow")),
     "check": Help(READS, ("check",)),
     "plan": Help(
         f"{READS} The exit status is 1 if a protected VM would stay down, or if the failover would lack something.",

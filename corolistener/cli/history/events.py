@@ -1,46 +1,60 @@
-"""Show the event history: the stored log entries of this node, or of all nodes if they share a PostgreSQL database."""
+"""Show the history of the cluster, merged from the stores of all hosts."""
 
 import argparse
 import json
+import re
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
-from corolistener.answers.history import Event
+from msgspec.structs import replace
+
+from corolistener.answers.history import Events
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, did_you_mean
 from corolistener.cli.history import times
-from corolistener.cli.history.stores import Stores
-from corolistener.effects.store.reader import Reader, Row, Wanted
-from corolistener.effects.store.sharing import Newest
-from corolistener.errors import EffectError
+from corolistener.cli.history.stores import Found, Stores
+from corolistener.effects.store.reader import Row, Wanted
+from corolistener.effects.store.sharing import MOST, Newest
+from corolistener.history import queries
+from corolistener.history.incidents import event_key
 from corolistener.logs.catalogue import CATALOGUE
-from corolistener.logs.line import format_code_and_fields
-from corolistener.text import vm_text
+from corolistener.text import event_text, history_text, incident_text, vm_text
 from corolistener.wire import former
+from corolistener.wire.control.arguments import replace_control_characters
 
-PAGE = 1000
+LAST_MOST = 1000
 FIRST = 10
-"""The number of past events that --follow shows first, if --since is not given."""
-OVERLAP = 1000
-"""The number of recent event ids that --follow reads again in each poll.
-
-If several nodes write to one database, an event with a lower id can appear later than an event with a higher id.
-"""
+"""The number of past events that --follow shows first, if neither --since nor --last is given."""
 FOLLOW_S = 1.0
+POLLED = 50
+"""The number of events that --follow asks of each store, unless all of them are new."""
+SEEN_MOST = 100_000
 
 
 def add_arguments(parser: Parser) -> None:
-    """Add the options --since, --until, --vm, --node, --code, --details, --json, and either --follow or --all."""
+    """Add the filters, --last, --local, --details, --json, and either --follow or --all."""
     times.add_option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.parse_time)
     times.add_option(parser, "--until", "events before this time", times.parse_time)
+    parser.add_argument("--last", metavar="N", type=_parse_count, help=f"only the newest N events, at most {LAST_MOST}")
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
-    parser.add_argument("--code", metavar="CODE", type=parse_log_code, help="events with this code, see corolistener-log(7)")
-    parser.add_argument("--details", action="store_true", help="also show each action with its reason, and each state change")
-    parser.add_argument("--json", action="store_true", help="print one JSON object per line; keys are stable")
+    parser.add_argument(
+        "--code", metavar="CODE", type=parse_log_code, help="log entries with this code, see corolistener-log(7)"
+    )
+    parser.add_argument("--details", action="store_true", help="show the internals: every log entry, action and state change")
+    parser.add_argument("--local", action="store_true", help="read only this node's store")
+    parser.add_argument("--json", action="store_true", help="print each log entry as a JSON object on a line; keys are stable")
+    parser.add_argument("--for-daemon", action="store_true", help=argparse.SUPPRESS)
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--follow", action="store_true", help="show new events as they occur, until Ctrl-C")
-    which.add_argument("--all", action="store_true", help="also query the other nodes, and show all events sorted by time")
+    which.add_argument("--all", action="store_true", help="exit with status 1 if a node's records are out of reach")
+
+
+def _parse_count(text: str) -> int:
+    if not re.fullmatch("[0-9]{1,4}", text) or not 1 <= int(text) <= LAST_MOST:
+        raise argparse.ArgumentTypeError(f"expected a number from 1 to {LAST_MOST}, found {text!r}")
+    return int(text)
 
 
 def parse_log_code(text: str) -> str:
@@ -53,83 +67,114 @@ def parse_log_code(text: str) -> str:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Print the events. Raises ConfigError, EffectError, RequestRefused."""
-    stores = Stores(session.load_settings(args.config))
+    """Print the events. Return 1 if this node's store has failed, or with --all any store.
+
+    Raises ConfigError, EffectError, RequestRefused.
+    """
+    stores = Stores(session.load_settings(args.config), args.local)
+    if args.for_daemon:
+        print(json.dumps(_answer_daemon(stores, queries.parse_request(json.load(sys.stdin)))))
+        return 0
     session.warn_of_panic_if_running(args.config)
-    place, names = stores.place, stores.names
     node = stores.resolve_node(args.node) if args.node is not None else None
     wanted = Wanted(args.since, args.until, args.vm, node, (args.code,) if args.code else (), args.details)
-    if args.all:
-        events, complete = _fetch_from_all_nodes(stores, wanted)
-        _print_events(iter(events), names, args.json)
-        return int(not complete)
-    found = _follow_events if args.follow else _read_events
-    try:
-        _print_events(found(Reader(place.remote or place.local), wanted), names, args.json)
-    except EffectError as error:
-        if not place.remote or args.follow:
-            raise
-        complain(f"{error.why}; showing only the local events that are queued for the database")
-        _print_events(_read_events(Reader(place.local), wanted), names, args.json)
-        return 1
-    return 0
+    question = Newest(wanted, plain=not (args.json or args.details or args.code))
+    last = args.last or (FIRST if args.follow and args.since is None else None)
+    if last is not None and not args.follow:
+        question = replace(question, most=queries.rows_needed_for(last, question.plain))
+    found = stores.query_all_nodes(question)
+    found.require_answer()
+    seen = dict.fromkeys(found.events)
+    facts = event_text.Facts(stores.names)
 
+    def select(rows: Iterable[Row]) -> Iterable[Row]:
+        return filter(facts.is_news, rows) if question.plain else rows
 
-def _fetch_from_all_nodes(stores: Stores, wanted: Wanted) -> tuple[list[Row], bool]:
-    """Return the events of all nodes sorted by time, and whether the list is complete. Prints a warning if events are missing.
-
-    The timestamps of other nodes are converted to this node's clock, so that a cause is listed before its effect.
-    """
-    found = stores.query_all_nodes(Newest(wanted))
-    missing = found.missing + [f"{who}: only the newest are shown; use a shorter period or a filter" for who in found.shortened]
+    if last is None:
+        printed = _print_events(select(stores.stream_events(found, question)), stores.names, question.plain, args.json)
+    else:
+        printed = _print_events(list(select(found.events_by_time()))[-last:], stores.names, question.plain, args.json)
+    missing = found.missing + _truncation_notes(found, last)
+    if not printed and question.plain and not args.follow:
+        print("no such event is recorded" + (" on the hosts that answer" if missing else ""), flush=True)
     for why in missing:
-        complain(f"events are missing: {why}")
-    return found.events_by_time(), not missing
+        complain(why)
+    if args.follow:
+        _print_events(select(_follow_events(stores, question, found, seen)), stores.names, question.plain, args.json)
+    return int(bool(missing) if args.all else any(source.place for source in found.failures))
 
 
-def _read_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
-    """Yield the events sorted by time.
-
-    Each page is read in its own transaction, because a long transaction would stop SQLite from emptying its write-ahead log.
-    """
-    page = reader.read_page(wanted, None, PAGE)
-    while page:
-        yield from page
-        page = reader.read_page(wanted, page[-1], PAGE)
+def _truncation_notes(found: Found, last: int | None) -> list[str]:
+    """Return a sentence for each store that has sent fewer events than were wanted."""
+    return [
+        f"the older records of {source.who} are left out; use a shorter period or a filter"
+        for source, sent in found.answers.items()
+        if not sent.complete and (last is None or len(sent.events) < last)
+    ]
 
 
-def _follow_events(reader: Reader, wanted: Wanted) -> Iterator[Row]:
-    """Yield past events sorted by time, then keep yielding new events as they arrive."""
-    last = reader.last_event_id()
-    shown = {each["id"] for each in reader.events_after_id(wanted, last - OVERLAP)}
-    for each in _read_events(reader, wanted) if wanted.since is not None else reader.newest_events(wanted, FIRST):
-        shown.add(each["id"])
-        yield each
+def _answer_daemon(stores: Stores, question: Newest) -> Events:
+    """Return the answer to the verb `events`. The error of a local store is withheld, because it can have a database's URL."""
+    found = stores.query_all_nodes(replace(question, most=queries.rows_needed_for(question.most, question.plain)))
+    rows = found.events_by_time()
+    if question.plain:
+        rows = list(filter(event_text.Facts(stores.names).is_news, rows))
+    is_unreadable = any(source.place for source in found.failures)
+    found.failures = {source: error for source, error in found.failures.items() if not source.place}
+    missing = found.missing + _truncation_notes(found, question.most)
+    if is_unreadable:
+        missing.append(queries.UNREADABLE)
+    return {"events": [queries.to_shortened_event(each) for each in rows[-question.most :]], "missing": missing}
+
+
+def _follow_events(stores: Stores, question: Newest, first: Found, seen: dict[tuple[str, int], None]) -> Iterator[Row]:
+    """Keep yielding the events that are not in `seen`. A store that is not in `first` adds only events from now on."""
+    began = time.time()
+    known = {source.who for source in first.answers}
     while True:
-        before, last = last, reader.last_event_id()
-        for each in reader.events_after_id(wanted, before - OVERLAP):
-            if each["id"] not in shown:
-                shown.add(each["id"])
-                yield each
-        shown = {each for each in shown if each > last - OVERLAP}
         time.sleep(FOLLOW_S)
+        stores.forget_silent_nodes()
+        found = stores.query_all_nodes(replace(question, most=POLLED))
+        if _stores_with_gaps(found, seen):
+            found = stores.query_all_nodes(replace(question, most=MOST))
+        for who in known.intersection(_stores_with_gaps(found, seen)):
+            complain(f"some records of {who} are left out, because too many have come at once")
+        for why in found.missing:
+            complain(why)
+        for source, sent in found.answers.items():
+            if source.who not in known:
+                earlier = (each for each in sent.events if found.on_local_clock(each)["time"].timestamp() < began)
+                seen |= dict.fromkeys(map(event_key, earlier))
+        for each in found.events_by_time():
+            if seen.pop(event_key(each), True):  # an event that still comes is the last to be forgotten
+                yield each
+            seen[event_key(each)] = None
+        if len(seen) > SEEN_MOST:
+            seen = dict.fromkeys(list(seen)[-SEEN_MOST // 2 :])
 
 
-def _print_events(events: Iterator[Row], names: dict[int, str], as_json: bool) -> None:
+def _stores_with_gaps(found: Found, seen: dict[tuple[str, int], None]) -> list[str]:
+    """Return the nodes whose answers do not reach back to an event that was seen."""
+    return [
+        source.who
+        for source, sent in found.answers.items()
+        if not sent.complete and not any(event_key(each) in seen for each in sent.events)
+    ]
+
+
+def _print_events(events: Iterable[Row], names: dict[int, str], plain: bool, as_json: bool) -> bool:
+    """Return whether there was any event."""
+    printed = False
     for each in events:
-        when = each["time"].isoformat(timespec="microseconds")
         if as_json:
-            shown = Event(
-                time=when,
-                node=each["node"],
-                severity=each["severity"],
-                code=each["code"],
-                fields=each["fields"],
-                ring=each["ring"],
-                boot=each["boot"],
-                boot_ms=each["boot_ms"],
-            )
-            print(json.dumps(shown), flush=True)
+            line = json.dumps(queries.to_event(each))
+        elif plain:
+            level = "" if each["severity"] == "INFO" else f"{each['severity'].lower()}: "
+            line = f"{history_text.format_time(each['time'])}  {level}{event_text.describe_event(each, names)}"
         else:
-            line = format_code_and_fields(each["code"], tuple(each["fields"].items()))
-            print(f"{when} {vm_text.node_name(names, each['node'])} {each['severity']} {line}", flush=True)
+            when = each["time"].isoformat(timespec="microseconds")
+            who = vm_text.node_name(names, each["node"])
+            line = f"{when} {who} {each['severity']} {incident_text.format_log_line(each, names)}"
+        print(replace_control_characters(line), flush=True)
+        printed = True
+    return printed

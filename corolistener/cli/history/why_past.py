@@ -5,7 +5,7 @@ from datetime import datetime
 
 from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
-from corolistener.cli.history.stores import QUICK_S, Stores
+from corolistener.cli.history.stores import Stores
 from corolistener.effects.store.reader import Past, Row, Wanted
 from corolistener.effects.store.record import LAST_WORDS, escape_for_database, parse_epoch
 from corolistener.effects.store.sharing import At, Newest
@@ -36,7 +36,7 @@ def fetch_state_at(stores: Stores, time: datetime, vm: str | None) -> tuple[Past
     question = At(time, escape_for_database(vm)[:255] if vm is not None else None)
     found = stores.query_local(question)
     if not any(each.cluster["quorate"] and each.alive for each in found.pasts):
-        found = stores.query_all_nodes(question, QUICK_S)
+        found = stores.query_all_nodes(question)
     if not found.pasts:
         why = "no daemon was running at that time, or the events were deleted" if found.answers else "no store can be read"
         raise RequestRefused("no-record", "; ".join([f"there is no record of {format_time(time)}: {why}", *found.missing]))
@@ -64,7 +64,7 @@ def _fetch_events(config: str | None, wanted: Wanted, everywhere: bool = True) -
     except ConfigError:
         return None
     question = Newest(wanted, NEWEST)
-    found = stores.query_all_nodes(question, QUICK_S) if everywhere else stores.query_local(question)
+    found = stores.query_all_nodes(question) if everywhere else stores.query_local(question)
     return (found.events_by_time(), stores.names) if found.answers else None
 
 

@@ -45,7 +45,7 @@ def from_snapshot(snapshot: Snapshot) -> list[Section]:
             Row(("incident", "began", "took"), "", "title"),
             "`corolistener incident list`",
         ),
-        Section(list(_event_rows(snapshot, names)), Row(("time", "node"), "event", "title"), "`corolistener events`"),
+        Section(list(_event_rows(snapshot, names)), Row(("time",), "event", "title"), "`corolistener events`"),
     ]
 
 
@@ -196,9 +196,9 @@ def _incident_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
 
 def _event_rows(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     if snapshot.no_history:
-        yield Row(("-", "-"), snapshot.no_history, "warning")
+        yield Row(("-",), snapshot.no_history, "warning")
     today = history_text.format_time(datetime.now(UTC))[:11]
-    for each in reversed(list(filter(event_text.is_noteworthy, snapshot.events))[-EVENTS:]):
-        cells = history_text.format_time(each["time"]).removeprefix(today), vm_text.node_name(names, each["node"])
+    for each in reversed(snapshot.events[-EVENTS:]):
+        cells = (history_text.format_time(each["time"]).removeprefix(today),)
         severity = "" if each["severity"] == "INFO" else f"{each['severity']} "
         yield Row(cells, severity + event_text.describe_event(each, names), SEVERITIES.get(each["severity"], "error"))

@@ -35,7 +35,7 @@ def add_arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Show the cluster, and return 0. Raises ConfigError. A single report also raises ClientError and RequestRefused."""
-    watcher, console = Watcher(session.run_directory(args.config), "top"), terminal.make_console()
+    watcher, console = Watcher(session.run_directory(args.config), "top", keeps_events=True), terminal.make_console()
     if args.once or not waiting.can_redraw():
         for line in screen.lay_out(console, sections.from_snapshot(asyncio.run(watcher.fetch_once()))):
             console.print(line, soft_wrap=True)

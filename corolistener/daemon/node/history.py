@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from corolistener.answers.status import Status
@@ -20,6 +20,7 @@ from corolistener.engine.journal import Entry
 from corolistener.engine.pump import Pump
 from corolistener.history import memory
 from corolistener.history.chronicle import Chronicle
+from corolistener.history.crashes import Crashes
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 
@@ -53,6 +54,7 @@ class History:
         self._words.log_stored_reason()  # log the stored reason for the last node reset before a new reason overwrites it
         self._boot, self._booted = boot, time.time() - now() / 1000
         self._memory = memory.load_memory(*read_words_file(settings.paths.state, MEMORY), boot, self._booted, now())
+        self._crashes: Crashes | None = None
         self.findings = memory.Findings(self._memory)
         self._file = WordsFile(settings.paths.state, lambda why: log.say("last-words-not-written", why=why), MEMORY)
 
@@ -63,6 +65,7 @@ class History:
     async def record_core_steps(self, pump: Pump, status: Callable[[], Status]) -> None:
         """Record the core's actions and state changes until cancelled. The callback `status` returns the daemon's status."""
         chronicle = Chronicle(pump.core, status, now, self._write_history_entry, self._memory, self.findings, self.waiting)
+        self._crashes = chronicle.crashes
         news = asyncio.Event()
 
         def on_step(step: Entry) -> None:
@@ -88,6 +91,12 @@ class History:
                     self._save_incident_memory()
         finally:
             chronicle.flush()
+            self._save_incident_memory()
+
+    def on_unprotected_vms(self, crashed: Sequence[str], running: Sequence[str]) -> None:
+        """Take the names of this node's unprotected VMs that have crashed and stay down, and of those that run."""
+        if self._crashes is not None and self._has_consumer() and (crashed or self._memory.crashes):
+            self._crashes.observe_unprotected_vms(crashed, running)
             self._save_incident_memory()
 
     def _has_consumer(self) -> bool:

@@ -4,40 +4,42 @@ import asyncio
 import concurrent.futures
 import json
 import re
+import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from corolistener.answers.history import Decision, Event, Events, Incidents, Report, Revision
 from corolistener.core.status import vm_changes
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
-from corolistener.effects.store.reader import Wanted
-from corolistener.effects.store.record import escape_for_database
 from corolistener.effects.store.sharing import Newest, run_query
 from corolistener.errors import CorolistenerError, RequestRefused
+from corolistener.history import queries
 from corolistener.history.incidents import ID, event_key
 from corolistener.host.programs import Programs, own_command_line
 from corolistener.host.threads import await_shielded, start_thread
 from corolistener.ids import VmName
-from corolistener.wire.control.arguments import format_for_error, parse_node_id
+from corolistener.wire.control.arguments import format_for_error, parse_bool
 from corolistener.wire.control.frames import CLIENT, MOST
 
-EVENTS_MOST, CODES_MOST, FIELD_MOST = 100, 20, 500
 ENTRIES_MOST = 400
 """The number of log entries in the timeline of an incident."""
 READ_S, RUN_S, PAUSE_S = 3.0, 20.0, 0.2
 
 
 class Past:
-    """Reads the event stores. Only one thread and one process do so at a time, however many clients ask."""
+    """Reads the event stores. At most one thread and two processes do so at a time, however many clients ask."""
 
     def __init__(self, node: Node, sessions: Sessions, unprotected_turn: Callable[[], int]) -> None:
         self._unprotected_turn = unprotected_turn
         self._seen_turn = 0
         self._node, self._programs = node, Programs()
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
+        self._merging = asyncio.Lock()
+        """A list of events does not wait for an incident's report."""
+        self._free_at: dict[asyncio.Lock, float] = {}
+        """The end of the pause between two processes."""
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
         self._program = own_command_line(node.settings.path)
         self._basis: vm_changes.Sources | None = None
@@ -67,12 +69,19 @@ class Past:
 
     @verb("events", CLIENT, cached=True)
     async def _handle_events(self, request: Request) -> Events:
-        """List the newest events of this node's store: at most `most` (100), about `vm`, about `node`, or with one of `codes`.
-        Fields are cut at 500 characters."""
+        """List the newest events of all nodes: at most `most` (100), about `vm`, about `node`, or with one of `codes`.
+        With `plain`: true, each fact comes once, without the internals. With `local`: true, only this node's store is read,
+        which costs far less. Fields are cut at 500 characters."""
         place = self._node.settings.event_store_location()
         if place is None:
             raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"; change that setting')
-        read = partial(_read_newest_events, [each for each in place if each], _parse_events_query(request.args))
+        question = queries.parse_request(request.args)
+        is_local = parse_bool(request.args, "local", False)
+        if not is_local or question.plain:
+            words = ["events", "--for-daemon", *(["--local"] if is_local else [])]
+            merged: Events = json.loads(await self._run_own_command(*words, stdin=json.dumps(request.args).encode()))
+            return merged
+        read = partial(_read_newest_events, [each for each in place if each], question)
         try:
             async with asyncio.timeout(READ_S), self._reading:
                 if self._thread is not None:  # the thread of a request that has timed out may still hang
@@ -82,8 +91,8 @@ class Past:
         except TimeoutError:
             raise RequestRefused("timeout", f"the store did not answer within {READ_S:g} s; try again") from None
         if events is None:
-            raise RequestRefused("no-store", "the store cannot be read; `corolistener events` says why")
-        return {"events": events}
+            raise RequestRefused("no-store", queries.UNREADABLE)
+        return {"events": events, "missing": []}
 
     @verb("incidents", CLIENT, cached=True)
     async def _handle_incidents(self, request: Request) -> Incidents:
@@ -110,13 +119,16 @@ class Past:
             raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(name)}")
         return {"lines": (await self._run_own_command("why", "vm", "--decision", "--", name)).splitlines()}
 
-    async def _run_own_command(self, *words: str) -> str:
+    async def _run_own_command(self, *words: str, stdin: bytes = b"") -> str:
         """Return the output of a command. It runs as a process, because merging the events of many nodes in a
         thread would take the interpreter from the heartbeats (safety rule 6)."""
+        turn = self._merging if words[0] == "events" else self._running
         try:
-            async with asyncio.timeout(RUN_S), self._running:
-                await asyncio.sleep(PAUSE_S)
-                program, output = await self._programs.run_with_output(("nice", *self._program, *words), b"")
+            async with asyncio.timeout(RUN_S), turn:
+                await asyncio.sleep(self._free_at.get(turn, 0.0) - time.monotonic())
+                self._free_at[turn] = time.monotonic() + PAUSE_S
+                program, output = await self._programs.run_with_output(("nice", *self._program, *words), stdin)
+                self._free_at[turn] = time.monotonic() + PAUSE_S
         except TimeoutError:
             raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s; try again") from None
         except OSError as error:
@@ -126,20 +138,6 @@ class Past:
         if len(output) > MOST - 8192:
             raise RequestRefused("failed", f"the answer is larger than 1 MiB; see `corolistener {words[0]}`")
         return output
-
-
-def _parse_events_query(args: dict[str, Any]) -> Newest:
-    most, vm, codes = args.get("most", EVENTS_MOST), args.get("vm"), args.get("codes", [])
-    if type(most) is not int or not 1 <= most <= EVENTS_MOST:
-        raise RequestRefused("bad-request", f"most: expected 1 to {EVENTS_MOST}, found {format_for_error(most)}")
-    if vm is not None and not isinstance(vm, str):
-        raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(vm)}")
-    if not isinstance(codes, list) or len(codes) > CODES_MOST or not all(isinstance(each, str) for each in codes):
-        raise RequestRefused(
-            "bad-request", f"codes: expected a list of at most {CODES_MOST} codes, found {format_for_error(codes)}"
-        )
-    node = parse_node_id(args, "node") if args.get("node") is not None else None
-    return Newest(Wanted(vm=vm, node=node, codes=tuple(codes)), most)
 
 
 def _read_newest_events(places: list[str], question: Newest) -> list[Event] | None:
@@ -152,16 +150,4 @@ def _read_newest_events(places: list[str], question: Newest) -> list[Event] | No
             failures.append(place)
     if failures == places:
         return None
-    return [
-        {
-            "time": each["time"].isoformat(timespec="microseconds"),
-            "node": each["node"],
-            "severity": each["severity"],
-            "code": each["code"],
-            "fields": {name: escape_for_database(value[:FIELD_MOST]) for name, value in each["fields"].items()},
-            "ring": each["ring"],
-            "boot": each["boot"],
-            "boot_ms": each["boot_ms"],
-        }
-        for each in sorted(rows.values(), key=lambda each: each["time"])[-question.most :]
-    ]
+    return [queries.to_shortened_event(each) for each in sorted(rows.values(), key=lambda each: each["time"])[-question.most :]]

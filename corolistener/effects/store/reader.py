@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, TypedDict, cast
 
 from corolistener.effects.store.record import (
     HEAD,
+    INTERNAL,
     default_connect_options,
     escape_for_database,
     parse_sqlite_event,
@@ -26,11 +27,16 @@ from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 
 
-class Row(TypedDict):
-    """The columns of the table `event` that are needed to display an event. They are documented in `schema`."""
+class Position(TypedDict):
+    """The place of an event in a store that is sorted by time."""
 
     id: int
     time: datetime
+
+
+class Row(Position):
+    """The columns of the table `event` that are needed to display an event. They are documented in `schema`."""
+
     node: int
     severity: str
     code: str
@@ -88,8 +94,10 @@ class Wanted(NamedTuple):
     codes: tuple[str, ...] = ()
     details: bool = False
 
-    def sql_conditions(self) -> Iterator[tuple[str, tuple[Any, ...]]]:
-        """Yield SQL conditions with their parameters."""
+    def sql_conditions(self, plain: bool = False) -> Iterator[tuple[str, tuple[Any, ...]]]:
+        """Yield SQL conditions with their parameters. `plain` leaves the INTERNAL codes out."""
+        if plain:
+            yield f"code NOT IN ({', '.join('?' * len(INTERNAL))})", INTERNAL
         if self.since is not None:
             yield "time >= ?", (self.since,)
         if self.until is not None:
@@ -128,14 +136,15 @@ class Reader:
             self.close()
             raise
 
-    def read_page(self, wanted: Wanted, after: Row | None, most: int) -> list[Row]:
+    def read_page(self, wanted: Wanted, after: Position | None, most: int, plain: bool = False) -> list[Row]:
         """Return one page of events, ordered by time. `after` is the last event of the previous page."""
         page = [("(time, id) > (?, ?)", (after["time"], after["id"]))] if after is not None else []
-        return self._select_events([*wanted.sql_conditions(), *page], f"time, id LIMIT {most}")
+        return self._select_events([*wanted.sql_conditions(plain), *page], f"time, id LIMIT {most}")
 
-    def newest_events(self, wanted: Wanted, most: int) -> list[Row]:
+    def newest_events(self, wanted: Wanted, most: int, plain: bool = False) -> list[Row]:
         """Return the most recently stored events, in insertion order."""
-        return self._select_events([*wanted.sql_conditions()], f"id DESC LIMIT {most}")[::-1]
+        column = "id" if wanted.since is None else "+id"  # the sign makes SQLite use the index of times, not read all rows
+        return self._select_events([*wanted.sql_conditions(plain)], f"{column} DESC LIMIT {most}")[::-1]
 
     def last_event_id(self) -> int:
         """Return the highest event id, or 0 if the store is empty."""

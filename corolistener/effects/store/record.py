@@ -17,7 +17,19 @@ LOCK_S = 10.0
 CLUSTER_STATE, NODE_STATE, VM_STATE = "cluster-state", "node-state", "vm-state"
 LOSS, INCIDENT_VM, OVER, LAST_WORDS = "incident-loss", "incident-vm", "incident-over", "last-words"
 FAILURE, MANAGER = "incident-failure", "incident-manager"
+CRASH = "incident-crash"
+CRASH_OVER = "incident-crash-over"
 """Codes of the events that are evaluated by programs, not only shown to users. See logs/catalogue."""
+INTERNAL = (
+    *("phase", "ring", "ring-moves", "view", "role", "settings", "adopted", "watchdog", "watchdog-accepted", "emptying"),
+    *("corosync-connected", "hypervisor-connected", "quorum-gained", "lease-gained", "ledger-open", "node-awaited"),
+    *("lock-taken", "lock-released", "address-dropped", "database-taken", "hook-ran", "notify-ran", "notification-sent"),
+    *("config-offered", "config-stored", "poison-sent", "poison-answered", "mirror-step", "volume-set", "keeper-replaced"),
+    *("eligible", "ineligible", "admitted", "disallowed", "farewell", "shutdown-asked", "shutdown-agreed", "node-dismissed"),
+    *("arbiter-free", "ledger-alone", "node-in-sync", "node-armed", "node-disarmed", "disks-freed", "nfs-locks-ended"),
+    *("vm-stopped", "vm-moves", "vm-not-ours", "vm-leftover-cleared", "vm-autostart-off", "vm-state-kept", "vms-wait"),
+)
+"""The codes of steps within a change, and of reminders. The plain history leaves them out."""
 POSTGRESQL: dict[str, str | int] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,

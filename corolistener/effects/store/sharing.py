@@ -7,7 +7,7 @@ from datetime import datetime
 
 import msgspec
 
-from corolistener.effects.store.reader import Past, Reader, Row, Wanted
+from corolistener.effects.store.reader import Past, Position, Reader, Row, Wanted
 from corolistener.effects.store.record import CLUSTER_STATE, FAILURE, LOSS, escape_for_database, incident_sort_key
 from corolistener.errors import PeerError
 from corolistener.wire.pull import EVENTS_MOST
@@ -21,10 +21,19 @@ TEXT_MOST = 16 * 1024 * 1024
 
 
 class Newest(msgspec.Struct, frozen=True, tag="Newest"):
-    """Asks for the newest events."""
+    """Asks for the newest events. `plain` leaves the internal codes out; 0.8.0 ignores it."""
 
     wanted: Wanted = msgspec.field(name="wanted")
     most: int = msgspec.field(name="most", default=MOST)
+    plain: bool = msgspec.field(name="plain", default=False)
+
+
+class Page(msgspec.Struct, frozen=True, tag="Page"):
+    """Asks for the oldest events after a position. The answer has the newest of them first."""
+
+    wanted: Wanted = msgspec.field(name="wanted")
+    after: Position | None = msgspec.field(name="after")
+    plain: bool = msgspec.field(name="plain")
 
 
 class During(msgspec.Struct, frozen=True, tag="During"):
@@ -60,7 +69,7 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
     pasts: list[Past] = []
 
 
-Question = Newest | During | At
+Question = Newest | Page | During | At
 _question, _sent = msgspec.msgpack.Decoder(Question), msgspec.msgpack.Decoder(Sent)
 
 
@@ -86,10 +95,13 @@ def run_query(place: str, question: Question) -> Sent:
     """Run a query on the store at `place`, and return the result. Raises ConfigError or EffectError."""
     with closing(Reader(place)) as reader:
         match question:
-            case Newest(wanted, most):
+            case Newest(wanted, most, plain):
                 most = max(1, min(most, MOST))
-                found = reader.newest_events(wanted, most + 1)
+                found = reader.newest_events(wanted, most + 1, plain)
                 return Sent(found[-most:], len(found) <= most)
+            case Page(wanted, after, plain):
+                found = reader.read_page(wanted, after, MOST)
+                return Sent(found[::-1], len(found) < MOST)
             case During():
                 return _events_during_incident(reader, question)
             case At(time, vm):
@@ -120,7 +132,7 @@ def _events_during_incident(reader: Reader, question: During) -> Sent:
 def decode_answer(answer: bytes) -> Sent:
     """Decode the answer of another node. Raises PeerError."""
     if not answer:
-        raise PeerError(0, "the node sent no events: its store is disabled or unreadable, or it runs another version")
+        raise PeerError(0, "its store is switched off or unreadable, or it runs another version")
     try:
         return _sent.decode(zlib.decompressobj().decompress(answer, TEXT_MOST))
     except (zlib.error, msgspec.DecodeError) as error:

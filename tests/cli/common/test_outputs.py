@@ -164,7 +164,11 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     for name, file in (("replay", journal), ("simulate", root / "story")):
         found |= seen(name, [json.loads(line) for line in typed(name, str(file), "--json").out.splitlines()])
     found |= seen("events", [json.loads(line) for line in typed("events", "--json").out.splitlines()])
-    Chronicled(store, *CLUSTER).play("kill n1", "advance 20s")
+    cluster = Chronicled(store, *CLUSTER)
+    cluster.play("kill n1", "advance 20s")
+    survivor = cluster.scribes[1]
+    survivor.write("vm-left-behind", survivor.daemon.now(), survivor.core.ring, vm="old", node=1, why="it is local")
+    cluster.play()
     (incident,) = json.loads(typed("incident", "list", "--json").out)["incidents"]
     found |= asked(typed, ("incident list", "incident last", f"incident show {incident['id']}"))
     (root / "journal-asked-20260131T173000").touch()

@@ -60,14 +60,14 @@ def append(root: Path, *events: tuple[str, dict[str, str], tuple[str, ...]]) -> 
     ],
 )
 def test_filters(typed: Type, store: Path, options: str, codes: str) -> None:
-    done = typed("events", *options.split())
+    done = typed("events", "--local", "--details", *options.split())
     assert (done.status, done.err) == (0, "")
     assert [line.split()[3] for line in done.out.splitlines()] == codes.split()
 
 
 def test_a_line_is_the_line_of_the_log_with_its_node(typed: Type, store: Path) -> None:
-    done = typed("events", "--vm", "My VM")
-    assert done.out == '2026-01-31T17:31:00.000000+00:00 a INFO vm-placed vm="My VM" node=4 was=2\n'
+    done = typed("events", "--vm", "My VM", "--details")
+    assert done.out == '2026-01-31T17:31:00.000000+00:00 a INFO vm-placed vm="My VM" node="node 4" was=a\n'
     (line,) = typed("events", "--vm", "My VM", "--json").out.splitlines()
     assert json.loads(line) == {
         "time": "2026-01-31T17:31:00.000000+00:00",
@@ -84,6 +84,7 @@ def test_a_line_is_the_line_of_the_log_with_its_node(typed: Type, store: Path) -
 def test_follow_shows_what_comes(root: Path, store: Path) -> None:
     script = "import sys; from corolistener.cli import main; main(sys.argv[1:])"
     command = [sys.executable, "-c", script, "--config", str(root / "corolistener.toml"), "events", "--follow"]
+    command += ["--local", "--details"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     try:
         assert process.stdout is not None
@@ -99,6 +100,7 @@ def test_follow_shows_what_comes(root: Path, store: Path) -> None:
     ("words", "status", "why"),
     [
         ("--since lately", 2, "expected a time such as 2026-01-31T17:30, 17:30, today (all in UTC), 1h30m or"),
+        ("--last 0", 2, "expected a number from 1 to 1000"),
         ("--code vm-place", 2, "unknown code 'vm-place'; did you mean 'vm-placed'?"),
         ("--node nowhere", 1, "there is no node 'nowhere'; there are"),
     ],
@@ -127,11 +129,11 @@ def test_while_the_server_is_away_the_events_that_wait_for_it_are_shown(
     text = settings.read_text().replace("[paths]", f'[paths]\nstate = "{root}"')
     url = f"postgresql://nobody@/none?host={root}"
     settings.write_text(text.replace(f"sqlite:///{store}", url))
-    done = typed("events")
+    done = typed("events", "--local", "--details")
     assert (done.status, done.out.count("\n"), done.err.count("\n")) == (1, 3, 1)
-    assert "showing only the local events that are queued for the database" in done.err
+    assert "the records of this host are out of reach: postgresql://" in done.err
     monkeypatch.setitem(sys.modules, "psycopg2", None)  # simulate that psycopg2 is not installed
-    assert "install python3-psycopg2; showing only the local events" in typed("events").err
+    assert "install python3-psycopg2" in typed("events").err
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root to be another user")

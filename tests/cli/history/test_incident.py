@@ -345,3 +345,22 @@ def test_a_held_node_is_an_open_incident_without_downtime(typed: Type, store: Pa
     cluster.play("daemon-start n1", "advance 30s")
     report = told(typed, "last")
     assert (report["ms"] > 60_000, report["vms"]) == (True, [])
+
+
+def test_a_crash_is_an_incident_only_if_the_vm_stays_down(typed: Type, store: Path) -> None:
+    cluster = Chronicled(store, *SMALL)
+    cluster.play("vm crash web on n1", "advance 60s")
+    assert told(typed, "list")["incidents"] == []
+    cluster.play(*(f"hang n{node} vm-start-fails" for node in (1, 2, 3)), "vm crash web on n1", "advance 20s")
+    report = told(typed, "last")
+    assert (report["ms"], costs(report)) == (None, [("web", 1, None, "lost")])
+    assert "crash of web on node 1" in report["text"]
+    assert "still down" in report["text"]
+    cluster.play("kill n3", "advance 20s")
+    crash, _ = told(typed, "list")["incidents"]
+    assert (crash["id"], crash["ms"], crash["superseded"]) == (report["id"], None, False)
+    cluster.play("works n2 vm-start-fails", "advance 180s")
+    report = told(typed, "show", crash["id"])
+    assert costs(report) == [("web", 1, 2, "running")]
+    assert 40_000 < report["ms"] == report["vms"][0]["up_ms"]
+    assert report["summary"][0] == {"ms": 0, "text": "web crashed on node 1"}

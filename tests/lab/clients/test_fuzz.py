@@ -17,7 +17,9 @@ def test_a_real_daemon_answers_every_broken_request(make_cluster: MakeCluster) -
     daemon = n1.pid("daemon")
     assert daemon is not None
     with connect(str(n1.path("/run/corolistener"))) as client:
-        client.request("events", {"most": 1})  # SQLite keeps the first reader's descriptor open for later readers
+        client.request(
+            "events", {"most": 1, "local": True}
+        )  # SQLite keeps the first reader's descriptor open for later readers
     found = real(n1.path("/run/corolistener"), daemon, n1.path("/var/log/corolistener.log"), REQUESTS, SEED)
     print(found)
     assert found.codes["ok"] > 500

@@ -27,7 +27,7 @@ AWAY_S = float(os.environ.get("COROLISTENER_AWAY_S", "0"))
 
 
 def events(node: Node, *options: str) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in node.cli("events", "--json", *options).stdout.splitlines()]
+    return [json.loads(line) for line in node.cli("events", "--local", "--json", *options).stdout.splitlines()]
 
 
 def logged(node: Node) -> list[tuple[str, str]]:
@@ -82,7 +82,7 @@ def test_any_node_shows_the_events_of_all_that_can_be_reached(make_cluster: Make
     left = third.cli("events", "--all", "--json", check=False)
     found = [json.loads(line) for line in left.stdout.splitlines()]
     assert (left.returncode, {each["node"] for each in found}) == (1, {second.nodeid, third.nodeid})
-    assert [line for line in left.stderr.splitlines() if f"events are missing: {first.name}: " in line]
+    assert [line for line in left.stderr.splitlines() if f"the records of {first.name} are out of reach: " in line]
     assert [each["time"] for each in found] == sorted(each["time"] for each in found)
     assert any((each["node"], each["code"], each["fields"].get("role")) == (second.nodeid, "role", "master") for each in found)
 
@@ -171,7 +171,7 @@ def test_two_of_five_nodes_die_and_every_node_tells_the_same_incident(machine_ca
         def told(node: Node, silent: int) -> dict[str, Any]:
             def whole() -> dict[str, Any]:
                 found = incident(node)
-                return found if found.get("ms") and str(found["missing"]).count("no events from") == silent else {}
+                return found if found.get("ms") and str(found["missing"]).count("out of reach") == silent else {}
 
             return wait_for(whole, f"{node.name} tells the whole incident")
 

@@ -71,7 +71,7 @@ def test_no_process_looks_at_the_problems_or_keeps_the_store_open(machine_can):
         for _ in range(200):  # several looks at the problems, which are a second apart
             assert not [each for each in programs() if "__main__.py" in each and not each.endswith(" run")]
             time.sleep(0.02)
-        assert "quorum-gained" in node.cli("events").stdout
+        assert "quorum-gained" in node.cli("events", "--details").stdout
         node.cli("vm", "stop", "web", "--force")
-        wait_for(lambda: "vm-stopped" in node.cli("events", "--vm", "web").stdout, "the store takes events again")
+        wait_for(lambda: "vm-stopped" in node.cli("events", "--details", "--vm", "web").stdout, "the store takes events again")
         assert not noted(node, "bug") + noted(node, "events-not-stored")

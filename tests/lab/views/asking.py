@@ -30,7 +30,7 @@ QUESTIONS = (
 """`check` is last, because it waits longer for what hangs if the machine is busy."""
 CHECK_LIMIT_S = 400
 WIDE_SCREEN = {"COLUMNS": "1000"}
-PAST = re.compile(r'^(incident +began|time +node +event|last recorded decision)|<div class="columns" id="past">', re.MULTILINE)
+PAST = re.compile(r'^(incident +began|time +event|last recorded decision)|<div class="columns" id="past">', re.MULTILINE)
 """Where a view begins to tell history, which need not be true any more."""
 BLOCK_END = re.compile(r"</(?:p|h\d|li|tr|article|section|div)>")
 
