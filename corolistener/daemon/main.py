@@ -211,6 +211,7 @@ def _register_verbs(
     sessions.register_verbs(SettingsRequests(operators))
     sessions.register_verbs(Measurements(node, history.waiting, now))
     unprotected = UnprotectedVms(node, sessions)
+    unprotected.on_own_list = history.on_unprotected_vms
     Past(node, sessions, lambda: unprotected.lists.turn)
     services = Services(node, sessions)
     notifications = Notifications(node, sessions, history.findings)

@@ -284,6 +284,7 @@ class Watcher:
         snapshot = self.snapshot
         now = time.monotonic()
         down = [name for name, vm in snapshot.vms.items() if vm["on"] and vm["state"] != "running" and not vm["to"]]
+        down += (each["name"] for each in snapshot.others["vms"] if each["down"])
         if self._record_basis("down", down):
             self._down_since = now
         rounds = min((now - self._down_since) // CRASH_S, 3) if down else 0

@@ -23,6 +23,7 @@ from corolistener.history.chronicle import Chronicle
 from corolistener.history.crashes import Crashes
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.wire.unprotected import CRASH, Domain
 
 CLOSE_S = 1.0
 """Seconds that a stopping daemon waits for pending disk writes. Short, because a restart must take less than restart_ms."""
@@ -93,10 +94,11 @@ class History:
             chronicle.flush()
             self._save_incident_memory()
 
-    def on_unprotected_vms(self, crashed: Sequence[str], running: Sequence[str]) -> None:
-        """Take the names of this node's unprotected VMs that have crashed and stay down, and of those that run."""
+    def on_unprotected_vms(self, vms: Sequence[Domain]) -> None:
+        """Take this node's list of unprotected VMs, which has changed."""
+        crashed = [each.name for each in vms if each.down == CRASH]
         if self._crashes is not None and self._has_consumer() and (crashed or self._memory.crashes):
-            self._crashes.observe_unprotected_vms(crashed, running)
+            self._crashes.observe_unprotected_vms(crashed, [each.name for each in vms if each.is_active])
             self._save_incident_memory()
 
     def _has_consumer(self) -> bool:

@@ -1,6 +1,7 @@
 """Connects the lists of unprotected VMs (history/unprotected) to libvirt, corosync and the state directory."""
 
 import asyncio
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -13,7 +14,7 @@ from corolistener.daemon.ring.side_group import SideGroup
 from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history.unprotected import HostLists
 from corolistener.wire import unprotected
-from corolistener.wire.unprotected import CRASH, RUNNING, WITH_HOST, Dismissal, Message
+from corolistener.wire.unprotected import CRASH, RUNNING, WITH_HOST, Dismissal, Domain, Message
 
 MEMORY = "unprotected-vms"
 """The file in the state directory."""
@@ -43,6 +44,7 @@ class UnprotectedVms:
         self._awaited: set[int] = set()
         """The hosts that have left the group, and are not known to be gone."""
         self._changed = asyncio.Event()
+        self.on_own_list: Callable[[Sequence[Domain]], None] = lambda vms: None
         if node.vms.hypervisor is not None:
             node.vms.hypervisor.on_vms_changed = self._changed.set
         sessions.register_verbs(self._requests)
@@ -81,6 +83,7 @@ class UnprotectedVms:
         old = self.lists.list_of(me)
         if seen is None or (new := self.lists.update_own_list(seen)) is None:
             return
+        self.on_own_list(new.vms)
         self._group.send(unprotected.encode(new))
         were_down = {vm.uuid for vm in old.vms if vm.down} if old is not None else set()
         for vm in new.vms:
