@@ -100,7 +100,6 @@ SITUATIONS = {
     "vm forget": Situation(STOPPED, "web: in nobody's care"),
     "--manage no": Situation(then="in nobody's care; runs on n1", home="n1"),
     "--manage yes": Situation("order n1 policy web manage=no; advance 3s", ON_N1, home="n1"),
-    "vm list.*unmanaged": Situation("order n1 policy web manage=no; advance 3s", home="n1"),
     "web +n1|--lose n1|--nodes n1|vm uri": Situation(home="n1"),
 }
 
