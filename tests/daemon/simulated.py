@@ -21,7 +21,7 @@ from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
 from corolistener.daemon.requests.unprotected import UnprotectedRequests
 from corolistener.errors import EffectError
-from corolistener.history.unprotected import HostLists, Hosts
+from corolistener.history.unprotected import HostLists
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.settings.schema import Settings
 from corolistener.sim.runs.script import Teller
@@ -109,23 +109,25 @@ class VirtualNode:
             callback()
 
 
-class SimulatedLists(UnprotectedRequests):
+def serve_unprotected_vms(operators: Operators, sessions: Sessions) -> None:
     """The simulator has no side groups. So a member's list has what its inventory names, and this node's `unmanaged` VMs."""
+    lists = HostLists(0, "", [])
+    served = UnprotectedRequests(operators.node, lists, lambda dismissal: None)
+    sessions.register_verbs(served)
+    answer = sessions.handlers["unprotected-vms"]
 
-    def __init__(self, operators: Operators) -> None:
-        super().__init__(operators.node, HostLists(0, "", []), lambda dismissal: None)
-        self._operators = operators
-
-    def hosts(self) -> Hosts:
-        core = self._node.core
-        self.members = set(core.nodes_with_known_vms())
+    def list_and_answer(request):
+        core = operators.node.core
+        served.members = set(core.nodes_with_known_vms())
         running = {each["node"]: {vm["name"]: vm["why"] for vm in each["vms"]} for each in core.unprotected_vms()}
-        for node in self.members:
-            defined = dict(self._operators.unmanaged()) if node == self._node.me else {}
+        for node in served.members:
+            defined = dict(operators.unmanaged()) if node == operators.node.me else {}
             runs = running.get(node, {})
             vms = [Domain(name, name, "running" if name in runs else "off", why=why) for name, why in (defined | runs).items()]
-            self._lists.on_message(node, HostList(node, "", 0, tuple(vms)), self.members)
-        return super().hosts()
+            lists.on_message(node, HostList(node, "", 0, tuple(vms)), served.members)
+        return answer(request)
+
+    sessions.handlers["unprotected-vms"] = list_and_answer
 
 
 class Scene:
@@ -164,7 +166,7 @@ class Scene:
         sessions.register_verbs(self.operators)
         sessions.register_verbs(Drills(self.operators))
         sessions.register_verbs(MirrorRequests(self.operators))
-        sessions.register_verbs(SimulatedLists(self.operators))
+        serve_unprotected_vms(self.operators, sessions)
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
 
     async def live(self) -> None:

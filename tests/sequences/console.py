@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 from unittest.mock import patch
 
-from daemon.simulated import SimulatedLists, VirtualNode
+from daemon.simulated import VirtualNode, serve_unprotected_vms
 
 from corolistener.cli import verbs
 from corolistener.cli.common import session, waiting
@@ -80,7 +80,7 @@ class Console:
         self.sessions = Sessions()
         self.sessions.register_verbs(served)
         self.sessions.register_verbs(MirrorRequests(served))
-        self.sessions.register_verbs(SimulatedLists(served))
+        serve_unprotected_vms(served, self.sessions)
         roster.RosterRequests(self.node, self.sessions, bytes, bool)
 
     def _request_numbers(self) -> Iterator[int]:

@@ -27,8 +27,10 @@ def answers(daemon: Told, others: str = "member member member", **planned: Any) 
         if verb == "nodes":
             states = enumerate(["member", *others.split()], 3)
             return {"nodes": [{"id": node, "votes": 1, "state": state} for node, state in states]}
+        if verb == "unprotected-vms":
+            return {"vms": [{"name": "own", "node": 3}, {"name": "other", "node": 2}]}
         assert verb == "vms"
-        return {"unmanaged": [{"name": "own", "why": "", "node": None}, {"name": "other", "why": "", "node": 2}]}
+        return {}
 
     daemon.reply, daemon.answer = status(3, 2), answer
 
@@ -39,6 +41,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path,
     got = typed("leave", "--remove", "--forget", "--dry-run")
     assert (got.status, got.err) == (0, "")
     assert "leave own here: not protected" in got.out
+    assert "not start at boot, unless you run `virsh autostart NAME`: own\n" in got.out
     assert "remove this node from the nodelist of all others" in got.out
     assert f"rename {root}/corosync.conf, {root}/corolistener.toml" in got.out
     assert contents(root) == before

@@ -6,6 +6,7 @@ It knows claims by their words, so a reworded verdict may need a new pattern her
 import re
 from collections.abc import Iterator
 
+from corolistener.text import render
 from lab.views.asking import Answer, Machines
 from lab.views.troubles import TROUBLES, Truth
 
@@ -28,6 +29,7 @@ FALSE_CAUSES = {
     r"run `corolistener settings restart`": (),
 }
 """Each pattern, with the beginnings of the names of the troubles in which a view may show it."""
+CONDITIONS = (*render.WITHOUT_GAP.values(), "after that repair")
 
 
 def find_contradictions(trouble: str, machines: Machines, answers: list[Answer]) -> list[str]:
@@ -132,9 +134,7 @@ def _forecast(truth: Truth, machines: Machines, answer: Answer) -> Iterator[str]
     there = machines.vms_on(asked[2])
     would_go = there & (truth.moves if asked[1] == "drain " else truth.fails_over)
     promised = set(re.findall(r"^(\w+) +n\d +n\d ", answer.text, re.MULTILINE))
-    if reserved := _find(
-        r"(with (fencing|a quorum|the heartbeat disk's vote)|after that repair|if they can)[^\n]*, \d+ of", answer.text
-    ):
+    if reserved := _find(rf"({'|'.join(CONDITIONS)}).*, \d+ of", answer.text):
         promised = set()
     if promised != would_go and not _admits_doubt(truth, answer):
         yield f"promises {sorted(promised)}, but {sorted(would_go)} would go"
