@@ -116,7 +116,14 @@ SAME = timedelta(seconds=60)
 """The time within which the nodes log one fact."""
 STANDING = ("master", "vm-left-behind", "config-committed", "shared-settings")
 """A node repeats these facts when it returns, however late."""
-PAUSES = ("vm-suspended", "vm-paused")
+RUNS = "runs"
+PAUSED = "paused"
+DOWN = "down"
+STATES = {
+    **dict.fromkeys(("vm-began", "vm-started", "vm-resumed"), RUNS),
+    **dict.fromkeys(("vm-suspended", "vm-paused"), PAUSED),
+    **dict.fromkeys(("vm-ended", "vm-crashed"), DOWN),
+}
 
 
 def describe_event(event: Event | Row | TimelineEntry, names: dict[int, str]) -> str:
@@ -165,7 +172,7 @@ class Facts:
     def __init__(self, names: dict[int, str]) -> None:
         self._names = names
         self._told: dict[tuple[str, str], _Told] = {}
-        self._paused: set[str] = set()
+        self._states: dict[str, str] = {}
 
     def is_news(self, row: Row) -> bool:
         """Return whether the event is neither internal nor a fact that was told. A node's repetition is a new fact."""
@@ -173,7 +180,7 @@ class Facts:
         fields = row["fields"]
         if code in INTERNAL or (code == "request" and not request_text.is_by_person(fields)):
             return False
-        if "vm" in fields and not self._note_pause(code, fields["vm"]):
+        if "vm" in fields and not self._follow_vm(code, fields):
             return False
         fact = f"{code} {fields['node']}" if code == "vm-left-behind" else describe_event(row, self._names)
         subject = ("vm", fields["vm"]) if "vm" in fields else (code, "" if code in STANDING else fact)
@@ -187,12 +194,15 @@ class Facts:
         self._told[subject] = _Told(fact, row["time"], {report})
         return True
 
-    def _note_pause(self, code: str, vm: str) -> bool:
-        """Return False for the resume that is only the last step of a start or a migration."""
-        if code in PAUSES:
-            self._paused.add(vm)
-            return True
-        was_paused = vm in self._paused
-        if code in ("vm-resumed", "vm-began", "vm-started", "vm-ended"):
-            self._paused.discard(vm)
-        return was_paused or code != "vm-resumed"
+    def _follow_vm(self, code: str, fields: dict[str, str]) -> bool:
+        """Note the VM's state. Return False for the resume that ends a start or a migration, and for a pause of a VM that is
+        down: a node suspends what it gives up, without asking whether there is an instance."""
+        vm = fields["vm"]
+        before = self._states.get(vm)
+        if code == "vm-suspended" and before == DOWN:
+            return False
+        if code in STATES:
+            self._states[vm] = STATES[code]
+        elif code == "vm-failed" and fields.get("operation") == "start":
+            self._states[vm] = DOWN
+        return code != "vm-resumed" or before == PAUSED

@@ -14,6 +14,7 @@ ROOT = Path(__file__).parents[2]
 INDIRECT = {
     "core/mastership": {"lock-taken": "lock", "lock-released": "lock"},
     "daemon/control/connection": dict.fromkeys(("control-bad-frame", "control-error", "control-slow"), "pid uid"),
+    "daemon/control/audit": {"request": "verb uid pid user vm node to name action on drain live force dry_run confirmed"},
     "daemon/control/budgets": dict.fromkeys(("control-bad-frame", "control-error", "control-slow", "control-full"), "times"),
     "history/chronicle": {
         "action": "action vm node to former lock generation version reason",

@@ -48,6 +48,7 @@ The margin is needed because nodes detect a failure at different times.
 RECENT = timedelta(days=1)
 EARLIER_MOST = 3
 NAMED_MOST = 20
+CRASH_CODES = ("vm-crashed", "vm-stays-down")
 CRASH_STEPS_MOST = 12
 """A VM that stays down is tried again and again. The summary has the first steps and the last."""
 STANDING = {
@@ -223,7 +224,7 @@ def _build_report(stores: Stores, recorded: Recorded, at: int) -> answers.Report
         f"some records of {who} are left out; `corolistener events` shows all of them" for who in found.shortened
     ]
     lost = _fetch_lost_transactions(stores, incident, every)
-    missing += _unknown_fact_notes(incident, steps, lost, stores.names)
+    missing += _unknown_fact_notes(incident, steps, lost, stores.names, {each.who for each in found.failures})
     holds = [(ms, f"{vm_text.node_name(stores.names, node)} {hold_text.HELD}") for node, ms in _first_held_times(steps).items()]
     summary = heapq.merge(_main_events(incident, steps, stores.names), sorted(holds), key=lambda each: each[0])
     return {
@@ -287,7 +288,8 @@ def _build_crash_report(stores: Stores, incident: Incident, heading: answers.Inc
     mark = incident.marks[0]
     until = incident.ends[0]["time"] if incident.ends else None
     found = stores.query_all_nodes(Newest(Wanted(mark.began - timedelta(milliseconds=LEAD_MS), until, incident.crashed_vm)))
-    steps = [Step(max(0, _ms_since_start(incident, row, found)), row) for row in found.events_by_time()]
+    steps = [Step(_ms_since_start(incident, row, found), row) for row in found.events_by_time()]
+    steps = [Step(max(0, ms), row) for ms, row in steps if ms > 0 or row["code"] in CRASH_CODES]
     facts = event_text.Facts(stores.names)
     summary: list[answers.Milestone] = [
         {"ms": ms, "text": event_text.describe_event(row, stores.names)} for ms, row in steps if facts.is_news(row)
@@ -320,12 +322,13 @@ def _first_held_times(steps: list[Step]) -> dict[int, int]:
 
 
 def _unknown_fact_notes(
-    incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str]
+    incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str], unreached: set[str]
 ) -> Iterator[str]:
-    """Yield what the events do not show, although all stores may have answered."""
+    """Yield what the events do not show, although all stores may have answered. `unreached` names the others."""
     silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
     for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
-        yield f"{vm_text.node_name(names, node)} has no record of its own failure, so the cause is not known"
+        if (name := vm_text.node_name(names, node)) not in unreached:
+            yield f"{name} has no record of its own failure, so the cause is not known"
     for node in (
         sorted((costs.unattended_nodes(steps) & silent) - _first_held_times(steps).keys()) if incident.ms is None else ()
     ):

@@ -55,7 +55,14 @@ def test_a_migration_and_a_stop_read_as_such(typed: Type, stores: ServedStores) 
     log(stores, 1, (2, "vm-moves vm=web node=1 to=2"), (4, "vm-moved vm=web node=2 was=1 live=True"), (5, "vm-stopped vm=web"))
     log(stores, 2, (3, "vm-resumed vm=web"), (10, "vm-ended vm=web how=shutdown"))
     log(stores, 2, (20, "vm-began vm=web how=booted"), (21, "vm-started vm=web"), (22, "vm-resumed vm=web"))
-    log(stores, 2, (30, "vm-suspended vm=web"), (31, "vm-resumed vm=web"))
+    log(
+        stores,
+        2,
+        (30, "vm-suspended vm=web"),
+        (31, "vm-resumed vm=web"),
+        (40, "vm-crashed vm=web"),
+        (41, "vm-suspended vm=web"),
+    )
     told = [
         "alice at n3 asked to migrate web to n2",
         "web moved from n1 to n2",
@@ -64,6 +71,7 @@ def test_a_migration_and_a_stop_read_as_such(typed: Type, stores: ServedStores) 
         "web started on n2",
         "the cluster paused web on n2",
         "web was resumed on n2",
+        "warning: web crashed on n2",
     ]
     assert sentences(typed) == sentences(typed, "--vm", "web") == told
     assert sentences(typed, "--last", "3") == told[-3:]
