@@ -4,7 +4,6 @@ Only PrepareConfig interprets a change; the other actions just copy bytes that t
 a Store, which uses a directory in the daemon. The simulator's Store keeps the files in memory.
 """
 
-import hashlib
 import ipaddress
 import itertools
 import re
@@ -13,7 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, assert_never
 
-from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, node_display_name
+from corolistener.confchange.reading import config_id, parse_cluster
+from corolistener.core.model.config import Cluster, ConfigId, node_display_name
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
@@ -29,7 +29,7 @@ from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf import rekey
-from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
+from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import (
     NodeSpec,
     with_arbiter,
@@ -40,7 +40,7 @@ from corolistener.coroconf.rewrite import (
     with_version,
 )
 from corolistener.coroconf.successor import needs_no_probation, only_removes_nodes, validate_successor
-from corolistener.coroconf.tree import encoded, parse
+from corolistener.coroconf.tree import parse
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
 from corolistener.wire.pull import TEXT_MOST
@@ -297,37 +297,3 @@ def _edited_node_keys(change: EditNode, path: str) -> dict[str, str | None]:
     if not changes:
         raise ConfigError(path, 0, "name, priority or replication must be given to change a node")
     return changes
-
-
-def config_id(text: bytes, path: str = "corosync.conf") -> ConfigId:
-    """Return the ConfigId (version and checksum) of a corosync.conf. Raises ConfigError if it cannot be parsed."""
-    return parse_cluster(text, path).id
-
-
-def parse_cluster(text: bytes, path: str = "corosync.conf") -> Cluster:
-    """Return the facts of a corosync.conf that the core needs. Raises ConfigError if it cannot be parsed."""
-    return cluster_from_facts(read_facts(parse(text, path)), text)
-
-
-def cluster_from_facts(facts: Facts, text: bytes) -> Cluster:
-    """Return the facts that the core needs from a corosync.conf that is already parsed."""
-    return Cluster(
-        id=ConfigId(facts.config_version, hashlib.sha256(text).hexdigest()),
-        name=_replace_invalid_utf8(facts.cluster_name),
-        nodes=tuple(sorted((_node_entry(node) for node in facts.nodes), key=lambda node: node.id)),
-        ports=facts.ports,
-        device=facts.device_votes,
-        arbiter=facts.arbiter,
-    )
-
-
-def _node_entry(node: NodeFacts) -> NodeEntry:
-    address = node.addresses[0] if node.addresses else ""
-    return NodeEntry(
-        node.nodeid, _replace_invalid_utf8(node.name), _replace_invalid_utf8(address), node.prio, node.replication, node.votes
-    )
-
-
-def _replace_invalid_utf8(text: str) -> str:
-    """Return `text` with invalid UTF-8 bytes from corosync.conf replaced, so that the text can be sent and printed."""
-    return encoded(text).decode("utf-8", "replace")

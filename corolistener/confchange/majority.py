@@ -12,7 +12,7 @@ The node needs the same file from more than half of all nodes, so neither node o
 
 from collections.abc import Mapping
 
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.successor import same_for_ring

@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 
-from corolistener.confchange.apply import config_id, parse_cluster
+from corolistener.confchange.reading import config_id, parse_cluster
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.coroconf.successor import validate_successor
 from corolistener.errors import ConfigError, EffectError, MissingError

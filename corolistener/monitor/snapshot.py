@@ -149,10 +149,10 @@ class Watcher:
         async with await aio.connect(self._run_dir, name=self._name) as daemon:
             await self._refresh_status(daemon)
             daemon.timeout_s = SLOW_S
+            async with await aio.connect(self._run_dir, SLOW_S, self._name) as second:  # both wait for a node that is off
+                await asyncio.gather(self._refresh_incidents(daemon), self._refresh_events(second))
             # Each slow part ages the status.
             for part in (
-                self._refresh_incidents,
-                self._refresh_events,
                 self._refresh_status,
                 self._refresh_vms,
                 self._refresh_tolerance,

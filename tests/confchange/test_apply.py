@@ -11,7 +11,7 @@ from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from corolistener.confchange.apply import config_id, parse_cluster
+from corolistener.confchange.reading import config_id, parse_cluster
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,

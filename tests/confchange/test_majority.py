@@ -2,8 +2,8 @@
 
 import pytest
 
-from corolistener.confchange.apply import config_id
 from corolistener.confchange.majority import may_cut_links, nodes_with_prevailing_file
+from corolistener.confchange.reading import config_id
 from corolistener.core.configuration import reloads
 from corolistener.core.configuration.transaction import Stage
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry

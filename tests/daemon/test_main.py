@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from effects.conffiles import conf
 
-from corolistener.confchange.apply import parse_cluster
+from corolistener.confchange.reading import parse_cluster
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Cluster, Config
 from corolistener.daemon import main

@@ -5,7 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from corolistener.confchange.apply import ConfigAction, config_id
+from corolistener.confchange.apply import ConfigAction
+from corolistener.confchange.reading import config_id
 from corolistener.core.model.edits import Change
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig
 from corolistener.core.protocol.events import Outcome

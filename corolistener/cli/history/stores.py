@@ -128,13 +128,13 @@ class Stores:
         """
         return int(node) if re.fullmatch("[0-9]{1,10}", node) else session.match_node(node, list(self.names.items()))
 
-    def query_local(self, question: Question, found: Found | None = None) -> Found:
+    def query_local(self, question: Question) -> Found:
         """Query this node's event store: first the local file, then the shared database if one is configured.
 
         The order matters, because events move from the file to the database. In the opposite order, an event that moved between
         the two reads would be missed.
         """
-        found = found or Found()
+        found = Found()
         for place in filter(None, self.place):
             found.query_store(Source("this host", place=place), partial(run_query, place, question))
         return found
@@ -146,6 +146,10 @@ class Stores:
         """
         if self._is_alone:
             return self.query_local(question)
+        from corolistener.host.threads import start_thread
+
+        # A shared database must be read last, because the events of the other nodes move there.
+        early = None if self.place.remote else start_thread(partial(self.query_local, question))
         if self._addresses is None:
             found = self._query_other_nodes(question, [""], QUICK_S)
         else:
@@ -153,7 +157,10 @@ class Stores:
         self._addresses = [source.address for source in found.answers]
         self._silent |= found.failures
         found.failures = dict(self._silent)
-        return self.query_local(question, found)
+        local = self.query_local(question) if early is None else early.result()
+        found.answers |= local.answers
+        found.failures |= local.failures
+        return found
 
     def forget_silent_nodes(self) -> None:
         """Let the next query go to all nodes again."""

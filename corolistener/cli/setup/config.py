@@ -157,7 +157,7 @@ def _complain_with_pull_hint(error: ConfigError) -> None:
 
 
 def _run_log(args: argparse.Namespace) -> int:
-    from corolistener.confchange.apply import parse_cluster
+    from corolistener.confchange.reading import parse_cluster
     from corolistener.host.corosync_conf import Versions
 
     here = Versions(session.load_settings(args.config).cluster.corosync_conf)

@@ -20,7 +20,7 @@ from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.setup import edits, steps
 from corolistener.client import ClientError
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.imported import imported, startable
 from corolistener.coroconf.tree import Document, parse

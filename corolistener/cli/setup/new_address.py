@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.setup import edits
-from corolistener.confchange.apply import parse_cluster
+from corolistener.confchange.reading import parse_cluster
 from corolistener.core.model.config import node_display_name
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import with_addresses, with_arbiter, with_node_removed, with_version

@@ -55,7 +55,7 @@ def _run_corosync(args: argparse.Namespace) -> int:
 
 
 def _install_conf_and_restart(conf: str, text: bytes) -> None:
-    from corolistener.confchange.apply import config_id
+    from corolistener.confchange.reading import config_id
     from corolistener.coroconf.facts import read_facts
     from corolistener.coroconf.tree import parse
     from corolistener.effects.keys import keys

@@ -14,7 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import Protocol
 
-from corolistener.confchange.apply import ConfigAction, config_id, perform_config_action
+from corolistener.confchange.apply import ConfigAction, perform_config_action
+from corolistener.confchange.reading import config_id
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig, MendConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result

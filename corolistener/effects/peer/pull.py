@@ -21,7 +21,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 
-from corolistener.confchange.apply import cluster_from_facts
+from corolistener.confchange.reading import cluster_from_facts
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse

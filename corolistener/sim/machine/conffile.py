@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
 
-from corolistener.confchange import apply
+from corolistener.confchange import apply, reading
 from corolistener.core.model.config import Cluster, ConfigId
 from corolistener.core.protocol.actions import InstallConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -19,8 +19,8 @@ PATH = Path("/etc/corosync/corosync.conf")
 
 @lru_cache(maxsize=512)
 def parse_cluster(text: bytes) -> Cluster:
-    """Return the cached result of `apply.parse_cluster`. The cache helps because most simulated nodes have the same file."""
-    return apply.parse_cluster(text, str(PATH))
+    """Return the cached result of `reading.parse_cluster`. The cache helps because most simulated nodes have the same file."""
+    return reading.parse_cluster(text, str(PATH))
 
 
 @lru_cache(maxsize=512)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.confchange.apply import config_id, parse_cluster
+from corolistener.confchange.reading import config_id, parse_cluster
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.protocol.actions import InstallConfig, ReadConfig, ReloadConfig, WithdrawConfig
 from corolistener.core.protocol.events import Outcome, Result

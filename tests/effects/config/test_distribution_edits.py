@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.core.protocol.actions import InstallConfig, WithdrawConfig
 from corolistener.coroconf.rewrite import with_version
 from corolistener.effects.config.distribution import ConfigFile

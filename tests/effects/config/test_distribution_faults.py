@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, WithdrawConfig
 from corolistener.core.protocol.events import Result

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.effects.peer import removal
 from corolistener.effects.peer.pull import Pull, Pulled, pull_and_install, receive_frame
 from corolistener.errors import EffectError

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from corolistener.confchange.apply import config_id
+from corolistener.confchange.reading import config_id
 from corolistener.effects.peer.pull import Pull, Pulled, PullResult, query_other_nodes
 from corolistener.host.threads import run_in_thread
 from effects.conffiles import names

@@ -8,7 +8,8 @@ import pytest
 from effects.conffiles import NODES, conf
 from effects.confstage import Corosync, unjudged
 
-from corolistener.confchange.apply import ConfigAction, config_id
+from corolistener.confchange.apply import ConfigAction
+from corolistener.confchange.reading import config_id
 from corolistener.core.model import edits
 from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import InstallConfig, PrepareConfig, ReadConfig, TicketedAction, WithdrawConfig
