@@ -13,6 +13,8 @@ from corolistener.history.memory import Crash, Memory, Open
 
 STAYS_MS = 10_000
 """A protected VM that runs again within this time was only restarted."""
+REPORTED_MS = 2000
+"""For this time after a crash, the VM may still count as running, because the node's report goes through the ring."""
 
 
 class Crashes:
@@ -29,7 +31,9 @@ class Crashes:
 
     def on_protected_vm_crashed(self, name: str, at: int) -> None:
         """Note a crash. This runs in a step of the core, and writes nothing."""
-        self._memory.crashes.setdefault(name, Crash(at))
+        known = self._memory.crashes.get(name)
+        if known is None or not known.id:
+            self._memory.crashes[name] = Crash(at)
 
     def is_any_due(self, now: int) -> bool:
         """Return whether a VM has been down for long enough to be recorded."""
@@ -38,7 +42,7 @@ class Crashes:
     def observe_protected_vm(self, vm: Vm, is_waiting: bool) -> None:
         """Record or end the crash of a VM in the ledger. `is_waiting` is True if it should run, and does not."""
         crash = self._memory.crashes.get(vm["name"])
-        if crash is None:
+        if crash is None or not crash.protected or self._now() < crash.at + REPORTED_MS:
             return
         if not is_waiting:
             self._end(vm["name"], vm["node"], vm["state"] if vm["on"] else "off")

@@ -194,6 +194,16 @@ def test_the_daemon_refuses_wrong_questions_about_the_past(tmp_path: Path, verb:
         assert refused.value.code == "bad-request"
 
 
+def test_the_pages_say_that_records_are_out_of_reach(tmp_path: Path) -> None:
+    cluster = Recorded(tmp_path, *BEGIN)
+    (tmp_path / "corosync.conf").write_text("totem {")  # so no other node can be asked
+    with cluster.daemon(), site(tmp_path) as web:
+        for path in ("/", "/events", "/incidents", "/vm?name=web", "/node?id=1"):
+            text = web.shows(path, "the records of the other hosts are out of reach").text
+            assert "No incident is recorded" not in text
+            assert "No events are recorded." not in text
+
+
 def test_an_unreadable_store_is_named_and_is_no_bug_of_the_daemon(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     cluster = Recorded(tmp_path, "nodes 2", "boot")
     (tmp_path / "store.db").unlink()
