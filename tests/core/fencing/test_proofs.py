@@ -144,8 +144,8 @@ def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> N
 
 def test_whatever_falls_due_is_considered() -> None:
     """Regression: when the retry times of two VMs expired in turn, the master saw no change and skipped the second retry."""
-    s = acting().state
     first, second = VmName("x"), VmName("y")
+    s = acting(*(replace(ROW, vm=replace(ROW.vm, name=name)) for name in (first, second))).state
     s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
     relocation._plan_vm_changes(s, NOW)
     considered = s.planning.considered.inputs
