@@ -435,13 +435,16 @@ def _module_of(directory: Path) -> str:
 
 
 def find_device_of_module(module: str) -> str | None:
-    """Return the device of a loaded module, or None. Opens and loads nothing."""
+    """Return the device of a loaded module, or None. Opens and loads nothing.
+
+    Drivers such as it87_wdt have no parent device in sysfs. Only their identity, "IT87 WDT", names them.
+    """
     if _is_ipmi_module(module):
         return USUAL if os.path.exists(USUAL) and _identity_by_sysfs(sysfs.FIRST) == IPMI else None
     name = module.replace("-", "_").lower()
     for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
         identity = sysfs.read_stripped_text(each / "identity") or ""
-        if _module_of(each).lower() == name or identity.lower().startswith(name):
+        if _module_of(each).lower() == name or identity.lower().startswith(name.removesuffix("_wdt")):
             return USUAL if each == sysfs.device_directory(sysfs.FIRST) else f"/dev/{each.name}"
     return None
 
