@@ -46,7 +46,7 @@ def _give_image_back(pid: int, path: str) -> bool:
     """Change the owner only if the process has the file open for writing, and could not open it again."""
     ((uid, gid),) = IDS.findall(Path(f"/proc/{pid}/status").read_text(errors="replace"))
     descriptor = _find_writing_descriptor(pid, os.path.realpath(path))
-    if descriptor is None or not _is_denied(path, int(uid)):
+    if descriptor is None or not _is_denied(path, int(uid), int(gid)):
         return False
     os.chown(descriptor, int(uid), int(gid))  # not by its path, which another user of the share could replace with a link
     return True
@@ -60,13 +60,15 @@ def _find_writing_descriptor(pid: int, real: str) -> Path | None:
     return None
 
 
-def _is_denied(path: str, uid: int) -> bool:
+def _is_denied(path: str, uid: int, gid: int) -> bool:
     """Return whether this user may not write to the file. The kernel is asked, because an ACL may allow it."""
-    kernel.system_call("setfsuid", uid)  # only for this thread
+    kernel.system_call("setfsgid", gid)  # both only for this thread
+    kernel.system_call("setfsuid", uid)
     try:
         os.close(os.open(path, os.O_RDWR | os.O_NONBLOCK))
     except OSError as error:
         return error.errno == errno.EACCES
     finally:
         kernel.system_call("setfsuid", 0)
+        kernel.system_call("setfsgid", 0)
     return False

@@ -50,7 +50,9 @@ def owner_after_check(image, *paths):
     return image.stat().st_uid, image.stat().st_gid
 
 
-def test_a_lost_image_is_given_back_under_any_name(image):
+@pytest.mark.parametrize("permissions", [0o600, 0o660])
+def test_a_lost_image_is_given_back_under_any_name(image, permissions):
+    image.chmod(permissions)
     link = image.with_name("link")
     link.symlink_to(image)
     with qemu(image, "r+b"):
