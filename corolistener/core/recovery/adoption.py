@@ -186,7 +186,7 @@ def _update_row(draft: Draft, row: Placed, node: NodeId, report: Report) -> None
     elif report.brought and (node != row.node or origin.is_elsewhere(row.vm, node)):
         _on_brought_instance(draft, row, node, report)
     elif _is_stop_interrupted(row, node, report):
-        draft.put_row(wishes.with_wish(draft.s, row, Goal.STOP))
+        draft.put_row(wishes.with_wish(draft.s, row, Goal.STOP, force=True))
     elif (
         changed := _row_updated_from_report(
             row, node, report, _check_vm_should_run(draft, node, report), draft.s.in_force.nodes
@@ -196,7 +196,10 @@ def _update_row(draft: Draft, row: Placed, node: NodeId, report: Report) -> None
 
 
 def _is_stop_interrupted(row: Placed, node: NodeId, report: Report) -> bool:
-    """Return whether the node was lost while the guest shut down. The proof has ended the stop, but not the instance."""
+    """Return whether the node was lost while the guest shut down. The proof has ended the stop, but not the instance.
+
+    That instance is outdated: the VM has counted as off, so its user may have changed the disks.
+    """
     is_off_here = row.node == node and not (row.on or row.to or row.frozen)
     is_suspended = report.state is VmState.SUSPENDED and report.pause in (Pause.OTHER.value, Pause.NODE.value)
     return is_off_here and is_suspended and report.ending and report.generation == row.generation
