@@ -177,6 +177,22 @@ def test_the_shutdown_of_a_host_asks_a_guest_that_cannot_move_at_once(obstacle):
     assert 2 not in site.world.daemons
 
 
+@pytest.mark.parametrize(
+    ("late", "ready"),
+    [
+        ("hypervisor n2 stop", "hypervisor n2 start"),
+        ("fault storage-unmounted n2", "fault-ends storage-unmounted n2"),
+        ("lacks n2 bridge:br0", "lacks n2"),
+    ],
+)
+def test_the_shutdown_of_a_host_waits_for_a_target_that_is_still_coming_up(late, ready):
+    site = Site()
+    site.play("vm create a on n1 needs=bridge:br0; advance 3s; fault host-shuts-down n2 reboots; advance 15s")
+    site.play(f"fault host-shuts-down n1 reboots; advance 10s; power n2; {late}; advance 15s; {ready}; advance 60s")
+    assert site.runs_on("a") == {2}
+    assert not [line for line in site.told if "ShutDownVm" in line]
+
+
 def test_the_shutdown_of_a_host_cuts_the_power_after_the_whole_time():
     site = Site("deaf")
     site.play("order n1 maintenance n1; order n1 stop v2 time=600s; advance 30s; host-stops n2; advance 18s")

@@ -27,6 +27,7 @@ from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Maintenance
+from corolistener.core.placement import closed
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.protocol.log_codes import NoteCode
@@ -46,7 +47,7 @@ REBOOT_MS = 600_000
 STAY_MS = 30_000
 """How much longer than a guest's shutdown (ms) a node delays its leave, for the VMs of other leaving nodes."""
 RESYNC_MS = 1_200_000
-"""The wait for a resync and two shutdowns of a guest together. systemd forces a reboot that has taken 30 minutes."""
+"""The wait for a resync and the shutdown of a guest together. systemd forces a reboot that has taken 30 minutes."""
 
 
 def on_leave_asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
@@ -57,7 +58,7 @@ def on_leave_asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     s.departure.host_stops = event.host_stops
     s.departure.reboots = event.reboots
     if s.departure.resync_until is None and s.mirrors.rows:
-        s.departure.resync_until = Instant(now + RESYNC_MS - 2 * s.config.vms.shutdown_ms)
+        s.departure.resync_until = Instant(now + RESYNC_MS - s.config.vms.shutdown_ms)
     if s.departure.emptying is None and (must_empty_node(s, now) or must_stay_for_quorum(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.log(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
@@ -171,8 +172,14 @@ def is_emptying_over(s: VmsScope, now: Instant) -> bool:
     ends_at = s.departure.emptying + EMPTYING_MS + s.config.vms.shutdown_ms
     over = now >= ends_at
     if over and any(_may_still_shut_down(s, instance, now) for instance in _managed_instances(s)):
-        over = now >= ends_at + s.config.vms.shutdown_ms
+        over = now >= min(filter(None, (ends_at + s.config.vms.shutdown_ms, _latest_end_after_resync(s))))
     return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty_node(s, now)
+
+
+def _latest_end_after_resync(s: VmsScope) -> Instant | None:
+    """After a long wait for a resync, no time is left for a guest whose migration has ended late."""
+    until = s.departure.resync_until
+    return None if until is None else Instant(until + EMPTYING_MS + s.config.vms.shutdown_ms)
 
 
 def _may_still_shut_down(s: VmsScope, instance: Instance, now: Instant) -> bool:
@@ -202,10 +209,10 @@ def has_no_move_target(s: VmsScope) -> bool:
 
 
 def possible_targets(s: VmsScope) -> set[NodeId]:
-    """Return the hosts that are not in maintenance. A node that is rebooting counts too."""
+    """Return the hosts that are not in maintenance. A node that is rebooting counts too, and one whose libvirt is away."""
     since = (s.departure.emptying or 0) - REBOOT_MS
     rebooting = (node for node, at in s.group.rebooting.items() if at > since)
-    hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None)
+    hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None or closed.is_libvirt_silent(s, node))
     return {node for node in (*hosts, *rebooting) if _is_open_for_vms(s, node)}
 
 
@@ -279,4 +286,5 @@ def _other_leaving_members(s: VmsScope) -> list[NodeId]:
 def next_deadlines(s: VmsScope) -> list[Instant | None]:
     """Return when this node stops waiting for its lease, for a resync, and for other leaving nodes that need its vote."""
     stays_until = Instant(s.departure.staying + _longest_stay_ms(s)) if s.departure.staying is not None else None
-    return [stays_until, s.departure.resync_until, _lease_awaited_until(s) if s.lease.ends is None else None]
+    lease_awaited_until = _lease_awaited_until(s) if s.lease.ends is None else None
+    return [stays_until, s.departure.resync_until, _latest_end_after_resync(s), lease_awaited_until]

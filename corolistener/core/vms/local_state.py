@@ -127,6 +127,8 @@ class Leaving:
     """True if the host is shut down while this node has stood down. Its guests cannot move, and must not lose their power."""
     unplaced_since: dict[VmName, Instant] = field(default_factory=dict)
     """The VMs that cannot migrate away from this leaving node, each with the time since when that is so."""
+    unready_hosts: set[NodeId] = field(default_factory=set)
+    """The possible targets that have been away, or have had a fault, during this leave."""
     planned: Memo = field(default_factory=Memo)
 
     def must_shut_down_guest(self, instance: Instance) -> bool:

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.mirrors import dependence
-from corolistener.core.model.closed import Closed
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch
@@ -19,8 +18,6 @@ from corolistener.ids import Instant, NodeId, VmName
 
 SETTLE_MS = 3000
 """How long an obstacle must last. A report of a job or a device may be that much older than their end."""
-COMING = (Closed.LEFT, Closed.MAINTENANCE, Closed.UNREPORTED)
-"""Why a host that comes back from a reboot takes no VMs yet."""
 
 
 class PlanInputs(NamedTuple):
@@ -41,7 +38,9 @@ def track_vms_to_shut_down(s: VmsScope, now: Instant) -> frozenset[VmName]:
     if leaving.emptying is None or s.config.vms.on_shutdown is not OnShutdown.MIGRATE:
         return frozenset()
     asked = {name for name, since in leaving.unplaced_since.items() if now >= since + SETTLE_MS}
-    coming = {node for node in departure.possible_targets(s) if closed.why_closed(s, node) in COMING}
+    targets = departure.possible_targets(s)
+    leaving.unready_hosts.update(node for node in targets if _is_unready(s, node))
+    coming = targets & leaving.unready_hosts
     key = PlanInputs(s.replica.version, s.group.epoch, s.group.news, s.mirrors.turn, dependence.reports_settle_at(s), coming)
     if s.group.settled and s.me in ledger.maintenance and leaving.planned.update_if_changed(key):
         rows = [row for row in ledger.placements_on(s.me) if row.node == s.me and not (row.to and row.live)]
@@ -49,6 +48,11 @@ def track_vms_to_shut_down(s: VmsScope, now: Instant) -> frozenset[VmName]:
         found = kept | _find_unplaced(s, [row for row in rows if row.vm.name not in kept], coming)
         leaving.unplaced_since = {name: leaving.unplaced_since.get(name, now) for name in sorted(found)}
     return frozenset(asked.intersection(leaving.unplaced_since))
+
+
+def _is_unready(s: VmsScope, node: NodeId) -> bool:
+    """Return whether a host reboots or has a fault. What it lacks during this leave, such as a late bridge, may still come."""
+    return closed.why_closed(s, node) is not None or bool(s.group.peers[node].health.storages)
 
 
 def _find_unplaced(s: VmsScope, rows: list[Placed], coming: set[NodeId]) -> set[VmName]:
