@@ -46,11 +46,13 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.recovery import migration
+from corolistener.core.vms.shutdowns import IGNORED_MS
 from corolistener.ids import Instant, NodeId
 
 FOLLOWED_MOST = 256
 """Limit for the followed requests of one node. A request stays here even if its client has disconnected."""
 REPLACED = "a later command or a start by hand has replaced this one"
+LATE_END = f"{IGNORED_MS // 60_000} minutes"
 
 
 def record_state_at_grant(s: OperatorsScope, grant: Granted) -> None:
@@ -213,20 +215,20 @@ def _unheeded_result(s: OperatorsScope, each: Followed, row: Placed) -> Result:
     if isinstance(each.request, StopRequest):
         failure = f"{name} was not stopped"
         force = "stop --force"
-        late_end = "it stays off"
+        late_end = "if it still shuts down, it stays off"
     elif isinstance(each.request, RestartRequest):
         failure = f"{name} was not restarted"
         force = "restart --force"
-        late_end = "it boots again"
+        late_end = f"if it shuts down within {LATE_END}, it boots again"
     else:
         failure = f"{name} was not relocated"
         force = f"relocate --force --to {presence.command_argument(s, each.where)}"
-        late_end = f"it boots again on {presence.node_name(s, row.node)}"
+        late_end = f"if it shuts down within {LATE_END}, it boots again on {presence.node_name(s, row.node)}"
     remedy = f"`{commands.vm_command(force, name)}` cuts the power"
     report = member_reports.instance_report(s, name, row.node)
     if report is not None and report.state is VmState.SUSPENDED:
         return f"{failure}: {each.unheeded}; {remedy}"
-    return f"{failure}: {each.unheeded}; if it still shuts down, {late_end}; --timeout gives it more time, and {remedy}"
+    return f"{failure}: {each.unheeded}; {late_end}; --timeout gives it more time, and {remedy}"
 
 
 def _stop_result(s: OperatorsScope, row: Placed, before: Placed) -> Result:
