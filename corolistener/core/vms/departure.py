@@ -177,7 +177,7 @@ def is_emptying_over(s: VmsScope, now: Instant) -> bool:
 
 
 def _latest_end_after_resync(s: VmsScope) -> Instant | None:
-    """After a long wait for a resync, no time is left for a guest whose migration has ended late."""
+    """After a long wait for a resync, no time is left for a guest whose migration ends late, or for other nodes' guests."""
     until = s.departure.resync_until
     return None if until is None else Instant(until + EMPTYING_MS + s.config.vms.shutdown_ms)
 
@@ -264,6 +264,8 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
     `_longest_stay_ms`, which is enough for the other nodes to shut down their VMs.
     """
     if s.departure.staying is not None and now >= s.departure.staying + _longest_stay_ms(s):
+        return False
+    if (latest := _latest_end_after_resync(s)) is not None and now >= latest:
         return False
     leaving, peers = _other_leaving_members(s), s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
