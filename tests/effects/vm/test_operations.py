@@ -10,7 +10,8 @@ from lab.machine import SHARED
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Listed, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import files
+from corolistener.effects.vm import files, operations
+from corolistener.errors import EffectError
 
 from .stages import RUNNING, SUSPENDED, Qemu, eventually, migration, opened, running
 
@@ -192,6 +193,28 @@ def test_a_saved_memory_is_not_lost_and_an_outdated_one_is_not_used(qemu: Qemu, 
             assert (await qemu.start(vm, 9)).result is Result.DONE, "the VM has run elsewhere since"
             assert "generation 8" in notes(qemu, "vm-memory-discarded")[-1]
             await qemu.see(vm, SUSPENDED, 9)
+
+    asyncio.run(story())
+
+
+def test_a_save_in_the_middle_of_a_start_blocks_no_later_start(qemu: Qemu, monkeypatch: pytest.MonkeyPatch) -> None:
+    create = operations._create_paused_instance
+
+    def create_and_save(*arguments):
+        domain = create(*arguments)
+        domain.managedSave()
+        return domain
+
+    async def story() -> None:
+        async with opened(qemu):
+            vm = await running(qemu, "web", 7)
+            qemu.domain(vm).destroy()
+            await qemu.see(vm, None)
+            with monkeypatch.context() as patch:
+                patch.setattr(operations, "_create_paused_instance", create_and_save)
+                with pytest.raises(EffectError, match="not running"):
+                    await qemu.start(vm, 8)
+            assert (await qemu.start(vm, 8)).result is Result.DONE
 
     asyncio.run(story())
 
