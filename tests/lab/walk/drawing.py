@@ -2,9 +2,10 @@
 
 import itertools
 import random
+import re
 
 from lab.walk.commands import MIGRATION_FLAGS
-from lab.walk.model import ENDS, HOST, SNAPSHOT
+from lab.walk.model import ENDS, HOST, REWRITES, SNAPSHOT
 
 CHANGES = {"edit": 2, "attach": 2, "detach": 2, "setmem": 1, "set": 2, "redefine": 2, "forget": 1}
 SNAPSHOTS = {"snap": 3, "overlay": 2, "revert": 5, "unsnap": 3}
@@ -33,6 +34,8 @@ NEXT_STATES = {
     "delete": "gone",
 }
 PREFIXES = {"snap": "s", "overlay": "x", "copy": "c", "attach": "d", "plug": "p", "edit": "t", "clone": "k", "rename": "r"}
+NEW_IMAGES = {"overlay", "copy", "commit", "revert"}
+"""A definition that is read before such a step, and written back after it, names the old image on plain libvirt too."""
 ONCE = {"clone", "delete", "redefine"}
 HOST_EVENTS = {"": 55, "drain": 10, "libvirtd": 12, "daemon": 12, "halt": 6, "power": 5}
 VMS_MOST = 4
@@ -85,6 +88,9 @@ class Dice:
                 gap = f" &{self._random.choice((0, 0.1, 0.3, 0.6, 1))}" if self._random.random() < 0.2 else ";"
                 words.append(f"{verb} {argument}".strip() + gap)
             likely |= _likely_changes(verb, argument, likely)
+        verbs = {each.split()[0].rstrip(";") for each in words}
+        if verbs & REWRITES and verbs & NEW_IMAGES:
+            words = [re.sub(r" &[0-9.]+$", ";", each) for each in words]
         return f"{vm.key}: {' '.join(words)}".rstrip(";")
 
     def _draw_argument(self, verb, likely, hosts):

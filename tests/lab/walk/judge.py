@@ -6,7 +6,7 @@ from typing import NamedTuple
 from lab import guest
 from lab.stories import status
 from lab.walk import looking
-from lab.walk.model import ANY, SNAPSHOT
+from lab.walk.model import ANY, HOST, SNAPSHOT
 
 LISTED_STATES = {"running": "running", "paused": "suspended"}
 TROUBLES = ("to", "wish", "frozen", "owed", "unkept", "unmanaged", "ending", "local")
@@ -112,7 +112,11 @@ def _faults_of_status(model, node):
     if not said.get("ledger", {}).get("committed"):
         yield f"{node.name} has no committed ledger"
     if not model.down and not model.drained:
-        yield from (f"status: {each['code']}: {each['text']}" for each in said.get("problems", ()) if each["level"] != "note")
+        faults = [each for each in said.get("problems", ()) if each["level"] != "note"]
+        if "libvirtd" in model.verbs_of(HOST) and any(step.verb == "destroy" and step.status for step in model.steps):
+            # The destroy has failed, and libvirtd has lost the reason of the end.
+            faults = [each for each in faults if not each["text"].endswith("it crashed")]
+        yield from (f"status: {each['code']}: {each['text']}" for each in faults)
 
 
 def double_runs(witness):
