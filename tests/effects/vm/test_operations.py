@@ -11,7 +11,6 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Listed, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import files, operations
-from corolistener.errors import EffectError
 
 from .stages import RUNNING, SUSPENDED, Qemu, eventually, migration, opened, running
 
@@ -212,8 +211,7 @@ def test_a_save_in_the_middle_of_a_start_blocks_no_later_start(qemu: Qemu, monke
             await qemu.see(vm, None)
             with monkeypatch.context() as patch:
                 patch.setattr(operations, "_create_paused_instance", create_and_save)
-                with pytest.raises(EffectError, match="not running"):
-                    await qemu.start(vm, 8)
+                assert "not running" in (await qemu.start(vm, 8)).why
             assert (await qemu.start(vm, 8)).result is Result.DONE
 
     asyncio.run(story())
