@@ -36,6 +36,8 @@ NEXT_STATES = {
 PREFIXES = {"snap": "s", "overlay": "x", "copy": "c", "attach": "d", "plug": "p", "edit": "t", "clone": "k", "rename": "r"}
 NEW_IMAGES = {"overlay", "copy", "commit", "revert"}
 """A definition that is read before such a step, and written back after it, names the old image on plain libvirt too."""
+SCOPED = {"attach", "detach"}
+"""These get `--live` only if the VM runs. Beside a start, that choice may be outdated."""
 ONCE = {"clone", "delete", "redefine"}
 HOST_EVENTS = {"": 55, "drain": 10, "libvirtd": 12, "daemon": 12, "halt": 6, "power": 5}
 VMS_MOST = 4
@@ -89,7 +91,7 @@ class Dice:
                 words.append(f"{verb} {argument}".strip() + gap)
             likely |= _likely_changes(verb, argument, likely)
         verbs = {each.split()[0].rstrip(";") for each in words}
-        if verbs & REWRITES and verbs & NEW_IMAGES:
+        if (verbs & REWRITES and verbs & NEW_IMAGES) or (verbs & SCOPED and verbs & {*STARTS, "restart"}):
             words = [re.sub(r" &[0-9.]+$", ";", each) for each in words]
         return f"{vm.key}: {' '.join(words)}".rstrip(";")
 
