@@ -16,6 +16,7 @@ TROUBLES = ("to", "wish", "frozen", "owed", "unkept", "unmanaged", "ending", "lo
 class Seen(NamedTuple):
     fields: dict
     counts: guest.Counts | None
+    returns_home: bool
 
 
 def examine(site, model):
@@ -68,7 +69,7 @@ def _examine_vm(model, vm, row, instances, defined):
         expected = allowed.get(name, {None} if name.startswith(SNAPSHOT) else {ANY})
         if expected.isdisjoint({ANY, value}):
             faults.append(f"{name} is {value}, expected {' or '.join(sorted(map(str, expected)))}")
-    return Seen(fields, counts), faults
+    return Seen(fields, counts, bool(row and row["home"])), faults
 
 
 def _host_of(model, vm, row, instances, defined):

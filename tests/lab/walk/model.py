@@ -24,6 +24,7 @@ class Vm:
     uuid: str
     known: dict
     counts: tuple | None = None
+    returns_home: bool = False
 
 
 @dataclass(eq=False)
@@ -65,7 +66,7 @@ class Model:
                 _apply_step(allowed, step, [other for other in relevant if other.overlaps(step)])
         if vm.known["node"] in self.lost and "paused" in allowed["state"]:
             allowed["state"].add("running")
-        if self.down or self.drained or self.verbs_of(HOST) & {*MOVES, "boot"}:
+        if self.down or self.drained or vm.returns_home or self.verbs_of(HOST) & {*MOVES, "boot"}:
             allowed["node"] = {ANY}
         return allowed
 
@@ -80,11 +81,14 @@ class Model:
         for key, found in seen.items():
             vm = self.vms[key]
             fields = {name: _only_value(values) for name, values in self.allowed_values(vm).items()}
-            if found.counts is not None:
+            if found.fields.get("state") == "paused" and "reboot" in self.verbs_of(key):
+                vm.counts = None  # the guest may reboot when it is resumed
+            elif found.counts is not None:
                 vm.counts = found.counts
             elif "revert" in self.verbs_of(key) or self.may_have_booted(vm):
                 vm.counts = None
             vm.known = fields | found.fields
+            vm.returns_home = found.returns_home
             if vm.known["state"] == "gone":
                 del self.vms[key]
         self.steps = []
@@ -102,6 +106,8 @@ def _apply_step(allowed, step, beside):
                 allowed[name] |= before
         elif beside or step.status in (0, TIMED_OUT):
             allowed[name] = before | values
+    if step.verb == "suspend" and verbs_beside & MOVES:  # libvirt resumes the guest at the end of a migration
+        allowed["state"].add("running")
     if step.verb == "redefine" and beside:
         for name in allowed:
             if name.startswith(SNAPSHOT):
