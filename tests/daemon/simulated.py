@@ -87,6 +87,7 @@ class VirtualNode:
 
     def _wanted(self, request: OperatorRequest) -> None:
         vm_world = self.teller.vm_world
+        vm_world.record_force(request)
         match request:
             case StopRequest(name):
                 vm_world.users.shut_down.add(name)
