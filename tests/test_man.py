@@ -36,7 +36,7 @@ def test_every_verb_action_and_option_is_described() -> None:
     ):
         for action in actions:
             assert f"{verb} {action}" in synopses
-    assert synopses["vm stop"] == " NAME [--force] [--cancel] [--wait] [--no-wait] [--timeout S]"
+    assert synopses["vm stop"] == " NAME [--force] [--wait] [--no-wait] [--timeout S] [--cancel]"
     for verb in (*verbs.VERBS, verbs.AGENT):
         for option in verbs.parser_of(verb).option_strings():
             assert option in page

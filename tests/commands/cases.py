@@ -32,6 +32,7 @@ REQUESTS = {
     "stop-force": lambda c: r.StopRequest(VM, force=True),
     "migrate": lambda c: r.MoveRequest(VM, c.other),
     "relocate": lambda c: r.MoveRequest(VM, live=False, overcommit=True),
+    "relocate-force": lambda c: r.MoveRequest(VM, live=False, force=True),
     "cancel": lambda c: r.CancelRequest(VM),
     "stop-cancel": lambda c: r.CancelRequest(VM, stop=True),
     "manage-no": lambda c: r.PolicyRequest(VM, r.Policy(managed=False)),

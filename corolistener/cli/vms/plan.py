@@ -76,8 +76,8 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
         print(json.dumps(planned, indent=2))
     else:
         which = " and ".join(vm_text.node_name(names, node) for node in lost)
-        print_lines(unprotected_text.stopped_vm_lines(others, lost, names))
-        print_lines(vm_text.forecast_lines(planned, names, f"if {which} were lost"))
+        stopped = unprotected_text.stopped_vm_lines(others, lost, names)
+        print_lines([*stopped, *vm_text.forecast_lines(planned, names, f"if {which} were lost")])
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
             when = failover_time.describe_restart_time(times)
             print(f"the VMs of a dead node fail over {when}")

@@ -9,9 +9,9 @@ All functions take XML in canonical form: sorted attributes in double quotes, no
 import re
 
 WATCHDOG = re.compile(r'<watchdog action="(?P<action>[a-z-]+)" model="(?P<model>[a-z0-9]+)">')
-OS = re.compile(r'<os(?: firmware="[a-z]+")?>.*?</os>', re.DOTALL)
-LOADER_WITH_PATH = re.compile("<loader[^>]*>/")
-SELECTION = re.compile(r'(?<=^<os) firmware="[a-z]+"|<firmware>.*?</firmware>')
+OS = re.compile(r'<os(?: firmware="[a-z]+")?>(?:(?!<os[ >]).)*?</os>', re.DOTALL)
+LOADER_WITH_PATH = re.compile("<loader[^<>]*>/")
+SELECTION = re.compile(r'(?<=^<os) firmware="[a-z]+"|<firmware>(?:<feature [^<>]*></feature>)*</firmware>')
 FORMAT = re.compile(r' (?:format|templateFormat)="([a-z0-9]+)"')
 
 

@@ -26,7 +26,7 @@ from corolistener.cli.verbs import AGENT, VERBS, module_of
 from corolistener.client import connect
 from corolistener.core.model.findings import NodeFinding
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.vm import Network
+from corolistener.core.model.vm import BridgeBlock, Network
 from corolistener.core.protocol.events import RequestMade, SelfChecked, StoragesChanged
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId, VmName
@@ -121,9 +121,10 @@ def of_networks(typed: Type, root: Path) -> set[tuple[str, str]]:
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "vm create a on n1 needs=network:default", "settle") as scene:
         vms = scene.teller.w.daemons[NodeId(1)].config.vms
         capacity = replace(vms.capacity, networks=(Network("network default", local="nat"),))
+        capacity = replace(capacity, firewall=(BridgeBlock("br0", "iptables -I FORWARD -j ACCEPT", True),))
         scene.call(lambda: scene.teller.w.reconfigure_daemon(NodeId(1), vms=replace(vms, capacity=capacity)))
         scene.play("advance 1s")
-        return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1"))
+        return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1", "status"))
 
 
 def of_unmanaged_vms(typed: Type, root: Path) -> set[tuple[str, str]]:

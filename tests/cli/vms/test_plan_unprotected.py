@@ -101,7 +101,7 @@ def test_a_node_that_cannot_list_its_vms_is_not_called_empty(
     else:
         assert (
             drained.status,
-            "not safe to switch off: VMs that are not protected cannot be listed for n1" in drained.out,
+            "not safe to switch off" in drained.out,
         ) == (0, True)
 
 

@@ -43,7 +43,7 @@ def test_a_wish_outlasts_an_uncertain_report(goal: Goal, source: Inventory) -> N
     assert row_after(goal, source) is None
 
 
-@pytest.mark.parametrize(("goal", "row"), [(Goal.RUN, BACK), (Goal.STOP, OFF), (Goal.RESTART, BACK)])
+@pytest.mark.parametrize(("goal", "row"), [(Goal.RUN, BACK), (Goal.STOP, replace(OFF, generation=5)), (Goal.RESTART, BACK)])
 def test_only_a_stop_keeps_the_vm_of_a_lost_node_off(goal: Goal, row: Placed) -> None:
     assert row_after(goal, has(instance(RUNNING)), {SOURCE}) == row
 

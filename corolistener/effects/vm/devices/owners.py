@@ -21,7 +21,7 @@ FORCE_SYNC = 0x2000
 UID_AND_GID = 0x18
 STATX = struct.Struct("=20xII228x")
 ROOT = (0, 0)
-IDS = re.compile(r"^Uid:\s+(\d+).*\nGid:\s+(\d+)", re.MULTILINE)
+IDS = re.compile(r"^Uid:\t(\d+)\t.*\nGid:\t(\d+)", re.MULTILINE)
 
 
 def give_images_back(images: dict[str, list[str]]) -> list[tuple[str, str]]:

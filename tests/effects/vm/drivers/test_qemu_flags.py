@@ -40,6 +40,9 @@ class Libvirt:
     def XMLDesc(self, _):
         return self.xml
 
+    def state(self):
+        return [libvirt.VIR_DOMAIN_RUNNING, 0]
+
     def isActive(self):
         return self.active
 
