@@ -86,6 +86,7 @@ TYPED = {
     "stop-force": "vm stop web --force",
     "migrate": "vm migrate web --to n{other}",
     "relocate": "vm relocate web --overcommit",
+    "relocate-force": "vm relocate web --force",
     "cancel": "vm migrate web --cancel",
     "stop-cancel": "vm stop web --cancel",
     "manage-no": "vm set web --manage no",
@@ -132,7 +133,8 @@ STARTS = {"start", "start-on", "start-force"}
 STOPS = {"stop", "stop-force"}
 RESTARTS = {"restart", "restart-force"}
 RELEASES = {"manage-no", "forget"}
-ENDERS = {*STOPS, *RESTARTS, "relocate"}
+RELOCATIONS = {"relocate", "relocate-force"}
+ENDERS = {*STOPS, *RESTARTS, *RELOCATIONS}
 """The commands that may end the guest."""
 ABOUT_VM = {NOTHING, *STARTS, *ENDERS, *RELEASES, *VIRSH, "migrate", "cancel", "stop-cancel", "manage-yes"}
 CHORES = (

@@ -16,7 +16,7 @@ from sequences.allowed import Allowance
 from corolistener.sim.machine.executions import End, Ending
 
 from . import wishes
-from .cases import ENDERS, RELEASES, RESTARTS, STARTS, STOPS, VM
+from .cases import ENDERS, RELEASES, RELOCATIONS, RESTARTS, STARTS, STOPS, VM
 from .record import OFF, RUNS, Machines, Record, Step
 
 TRUE = "a success is true"
@@ -115,7 +115,7 @@ def _lie(record: Record, step: Step, machines: Machines) -> str:
         if record.named(*RELEASES):
             left.discard(VM)
         return f"{min(left)} is still there" if left else ""
-    if step.name not in {*STARTS, *RESTARTS, "migrate", "relocate", "cancel"}:
+    if step.name not in {*STARTS, *RESTARTS, *RELOCATIONS, "migrate", "cancel"}:
         return ""
     keeps_guest = step.name in ("migrate", "cancel")
     if guest is None or (guest.condition != RUNS and not keeps_guest):
@@ -163,7 +163,7 @@ def _has_failed(record: Record, host: int) -> bool:
 
 def _frees_a_move(record: Record, at: int) -> bool:
     """Return whether a reset has ended a stuck move, and all VMs ran again while the daemon stayed away (safety rule 49)."""
-    if not record.named("migrate", "relocate", "drain", until=at - STUCK_MS):
+    if not record.named(*RELOCATIONS, "migrate", "drain", until=at - STUCK_MS):
         return False
     names = [VM, *_others(record)]
     everyone = record.history[0][1].attended

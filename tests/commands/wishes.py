@@ -2,10 +2,20 @@
 
 from sequences.allowed import Allowance
 
-from .cases import ENDERS, RELEASES, RESTARTS, STARTS, STOPS, VM
+from .cases import ENDERS, RELEASES, RELOCATIONS, RESTARTS, STARTS, STOPS, VM
 from .record import ASLEEP, OFF, PAUSED, RUNS, Record, Step
 
-MOVERS = ("start-on", "start-force", "migrate", "relocate", "drain", "virsh-start-other", "virsh-migrate", "cancel", "balance")
+MOVERS = (
+    "start-on",
+    "start-force",
+    "migrate",
+    *RELOCATIONS,
+    "drain",
+    "virsh-start-other",
+    "virsh-migrate",
+    "cancel",
+    "balance",
+)
 EVENTS = {"sleeps": ASLEEP, "answer-lost": PAUSED, "leaves": OFF}
 """The condition on the members after an event of the guest."""
 NOTICE_MS = 200
@@ -39,7 +49,7 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
         return {RUNS, OFF} if Allowance.USER_SHUTS_DOWN.covers(user_shuts_down(record, step)) else {RUNS}
     if step.name in RESTARTS:
         return {RUNS}
-    if step.name == "relocate":
+    if step.name in RELOCATIONS:
         return {RUNS} | allowed if step.failed else {RUNS}
     if step.name in RELEASES:
         return _left_alone(record, step)
@@ -77,7 +87,7 @@ def _after_virsh(record: Record, step: Step, allowed: set[str]) -> set[str]:
         unseen = end is not None and _is_unattended(record, end.node, end.at)
     if Allowance.END_UNSEEN.covers(unseen) and allowed != {OFF}:
         return {OFF, RUNS}
-    if Allowance.BOTH_SHUT_DOWN.covers(_in_progress(record, step, *RESTARTS, "relocate") or record.guest_crashed):
+    if Allowance.BOTH_SHUT_DOWN.covers(_in_progress(record, step, *RESTARTS, *RELOCATIONS) or record.guest_crashed):
         return {OFF, RUNS}
     return {OFF}
 
