@@ -45,6 +45,7 @@ from bench import (
     swarm,
     ten_vms,
     trials,
+    vm_list,
     vms,
     xapi,
 )
@@ -266,6 +267,11 @@ PARTS = {
     "vms/adoption": Part(
         "1,000 VMs of libvirt's test driver on three daemons",
         lambda b: adoption.figures(b.turns(adoption.ROUNDS), b.progress),
+        WITH_VMS,
+    ),
+    "vms/list": Part(
+        "`vm list`, `status` and the daemons at rest with 300 VMs, against the last release",
+        lambda b: vm_list.figures(b.turns(vm_list.ROUNDS), b.progress),
         WITH_VMS,
     ),
     "commands": Part(

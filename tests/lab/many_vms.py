@@ -35,8 +35,9 @@ DOMAIN = """
   <os><type>hvm</type></os>
   <devices>
     <disk type='file' device='disk'><source file='{shared}/{name}.img'/><target dev='vda'/></disk>
-  </devices>
+  </devices>{state}
 </domain>"""
+OFF = "<test:runstate xmlns:test='http://libvirt.org/schemas/domain/test/1.0'>5</test:runstate>"
 
 
 class ManyVms:
@@ -48,10 +49,11 @@ class ManyVms:
         self.pids: list[int] = []
         self.most_threads = 0
 
-    def write_vms(self, node: Node) -> None:
-        """Write the node's VMs into the driver's file, and give it an image of every VM."""
+    def write_vms(self, node: Node, off: int) -> None:
+        """Write the node's VMs into the driver's file, with `off` more that are off, and give it an image of every VM."""
         names = [name for name, home in self.homes.items() if home is node]
-        domains = "".join(DOMAIN.format(name=name, uuid=uuid.uuid4(), shared=SHARED) for name in names)
+        states = dict.fromkeys(names, "") | {f"off{node.nodeid}-{number}": OFF for number in range(off)}
+        domains = "".join(DOMAIN.format(name=name, uuid=uuid.uuid4(), shared=SHARED, state=states[name]) for name in states)
         node.path(FILE).write_text(f"<node>{domains}</node>")
         for name in self.homes:
             (self.cluster.storage.directory / f"{name}.img").write_bytes(bytes(4096))
@@ -95,13 +97,13 @@ class ManyVms:
 
 
 @contextlib.contextmanager
-def many_vms(count: int, release: Path | None = None) -> Iterator[ManyVms]:
-    """Provide a quorate cluster whose daemons are not started yet."""
+def many_vms(count: int, release: Path | None = None, off: int = 0) -> Iterator[ManyVms]:
+    """Provide a quorate cluster whose daemons are not started yet. Each node also has `off` VMs that have never run."""
     with Cluster(3, hypervisor=True, hook=False, settings=SETTINGS, **TIMERS) as cluster:
         made = ManyVms(cluster, count)
         for node in cluster.nodes:
             node.release = release
-            made.write_vms(node)
+            made.write_vms(node, off)
         cluster.start_corosync()
         cluster.wait_quorate()
         yield made
