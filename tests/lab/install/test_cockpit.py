@@ -14,7 +14,8 @@ import pytest
 
 from lab.agents import PASSWORD, PROGRAM, Power
 from lab.cluster import Cluster, Host, wait_for
-from lab.cockpit import ADDRESS, Cockpit, add_administrator
+from lab.cockpit import ADDRESS, USER, Cockpit, add_administrator
+from lab.cockpit import PASSWORD as LOGIN
 from lab.hypervisor import domain_xml
 from lab.install.test_install import EXAMPLES, UNSAFE, invitation, with_values
 from lab.install.test_install_vms import running, start_vm
@@ -295,6 +296,23 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
         page.log_in(administrative=True)
         page.shows(f"live from {first.name}")
     wait_for(lambda: not sockets(first) and not servers(first), "the server has ended with the browser", every=0.5)
+
+
+def test_the_history_names_the_person_behind_cockpit_and_sudo(rack: Cluster, pair: list[Host], tmp_path: Path) -> None:
+    first, second = pair
+    start_vm(rack, second, "web")
+    with Cockpit(first) as page:
+        page.log_in(administrative=True)
+        open_tab(page, "vms")
+        page.shows("web", within="table.vms")
+        page.press(button("stop", "web"))
+        agree(page, "Stop web?")
+        close_report(page, "", "web is off")
+        first.run(["runuser", "-u", USER, "--", "sudo", "-S", "corolistener", "vm", "start", "web"], input=f"{LOGIN}\n")
+        open_tab(page, "events")
+        page.shows(f"{USER} at {first.name} asked to stop web", f"web stopped on {second.name}")
+        page.shows(f"{USER} at {first.name} asked to start web")
+        page.photograph(tmp_path / "events.png")
 
 
 def test_a_removal_takes_the_page_out_of_cockpit(rack: Cluster, package: Path) -> None:
