@@ -1,6 +1,6 @@
 """What the list of all VMs costs, against the last release: two clusters of three nodes with 300 VMs, a third of them off.
 
-The VMs are those of libvirt's test driver (lab/many_vms). Each cluster has the commands of its own version, and they take turns.
+The VMs are those of libvirt's test driver (lab/many_vms). Each cluster has its own version of the commands, which take turns.
 Neither command reads an event store, so the stores are not filled.
 """
 

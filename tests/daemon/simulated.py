@@ -15,11 +15,11 @@ from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, RestartRequest, StartRequest, StopRequest
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
+from corolistener.daemon.programs.unprotected_requests import UnprotectedRequests
 from corolistener.daemon.requests.drill import Drills
 from corolistener.daemon.requests.mirrors import MirrorRequests
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
-from corolistener.daemon.requests.unprotected import UnprotectedRequests
 from corolistener.errors import EffectError
 from corolistener.history.unprotected import HostLists
 from corolistener.ids import Instant, NodeId, VmName

@@ -9,7 +9,7 @@ from corolistener.core.protocol import unmanaged
 from corolistener.corosync import cpg
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.node.node import Node
-from corolistener.daemon.requests.unprotected import UnprotectedRequests
+from corolistener.daemon.programs.unprotected_requests import UnprotectedRequests
 from corolistener.daemon.ring.side_group import SideGroup
 from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history.unprotected import HostLists
