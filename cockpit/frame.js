@@ -3,14 +3,19 @@
 
 const AS_ROOT = {superuser: "require", err: "out"};
 const REFRESH_MS = 1000, HIDDEN_REFRESH_MS = 15000, TIMEOUT_MS = 5000, RETRY_MS = 3000;
-const NEEDS_ACCESS = "Turn on administrative access, at the top of this window, to see and change the cluster.";
+const NEEDS_ACCESS = "Turn on administrative access to see and change the cluster. " +
+  "Press “Limited access”: at the top of a wide window, or in the menu “Session” at the bottom of a narrow one.";
 let client = null, refreshTimer, newestRequest, shownAddress;
+let otherHosts = "";  // the links of the last page, which must outlast this host
 
-function showNotice(text) {
+// Shows why the page is not current, and the way on. An empty text hides the notice.
+function showNotice(text, wayOn = otherHosts) {
   const notice = document.getElementById("notice");
-  notice.textContent = text;
+  const fresh = createElement("p", "");
+  if (text) fresh.append(`${text} `, wayOn && wayOn.cloneNode(true));
+  merge(notice.firstElementChild, fresh);
   notice.hidden = !text;
-  document.body.classList.toggle("stale", Boolean(text));
+  document.body.classList.toggle("stale", Boolean(text || document.querySelector("#page.stale")));
 }
 
 // Starts the server, and again whenever it has ended. That also follows the changes of administrative access.
@@ -30,7 +35,8 @@ function startServer() {
       client = newestRequest = null;
       document.getElementById("page").replaceChildren();
       document.getElementById("question").close();
-      showNotice(error?.problem === "access-denied" ? NEEDS_ACCESS : `Connecting again… ${reason ?? ""}`);
+      if (error?.problem === "access-denied") showNotice(NEEDS_ACCESS, "");
+      else showNotice(`Connecting again… ${reason ?? ""}`);
       setTimeout(startServer, RETRY_MS);
     });
 }
@@ -47,11 +53,12 @@ function showPage(html) {
   if (!fresh) return showNotice(`No data: ${html}`);
   if (!document.querySelector(".symbols")) document.body.append(answer.querySelector(".symbols"));
   fresh.querySelector(".brand img").setAttribute("src", "icon.svg");
-  for (const link of fresh.querySelectorAll("a[href]:not(.console)")) {
+  for (const link of fresh.querySelectorAll("a[href]:not([target])")) {
     const address = new URL(link.getAttribute("href"), `http://localhost${currentAddress()}`);
     link.setAttribute("href", `#${address.pathname}${address.search}`);
   }
-  disableBusyButtons(fresh);
+  markBusyButtons(fresh);
+  otherHosts = fresh.querySelector("#way-on > *")?.cloneNode(true) ?? otherHosts;
   if (shownAddress === currentAddress()) {
     merge(document.getElementById("page"), fresh);
   } else {  // a merge would keep what was typed into the previous page
@@ -72,7 +79,7 @@ function refreshPage() {
     if (request !== newestRequest) return;
     refreshTimer = setTimeout(refreshPage, cockpit.hidden ? HIDDEN_REFRESH_MS : REFRESH_MS);
     if (html) showPage(html);
-    else showNotice(`The page is stale: ${error?.message}`);
+    else showNotice(`This host does not answer, so the page is stale. ${error?.message ?? ""}`);
   };
   request.then(html => finish(html), (error, html) => finish(html, error));  // "Not found" is a page too
 }

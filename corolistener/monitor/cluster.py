@@ -105,9 +105,12 @@ def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
 def console_link(vm: Vm, status: Status) -> str:
     """Return the address of the VM's page in the Cockpit of its host; only the path if that is this host. '' if unknown."""
     path = f"/machines#/vm?name={quote(vm['name'], safe='', errors='replace')}&connection=system"
-    if vm["node"] == status["node"]["id"]:
-        return path
-    address = next((each["ip"] for each in status["nodes"] if each["id"] == vm["node"]), "")
+    return path if vm["node"] == status["node"]["id"] else cockpit_link(vm["node"], status, path)
+
+
+def cockpit_link(node: int, status: Status, path: str = "/corolistener") -> str:
+    """Return the address of a page in the Cockpit of a node; '' if the node's address is unknown."""
+    address = next((each["ip"] for each in status["nodes"] if each["id"] == node), "")
     if not address:
         return ""
     host = f"[{address}]" if ":" in address else address

@@ -149,7 +149,7 @@ DISARMED = {
 """The text for each step of a node after `disarm` (core/model/arming)."""
 GAPS = {
     "disarmed": "no VM would fail over, because the cluster is disarmed and protects no VM",
-    "no-node-left": "no node would be left, so every VM would be down",
+    "no-node-left": "no node would be left to run the VMs",
     "no-quorum": "the nodes that are left would have no quorum, and nothing would be started",
     "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES",
     "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote",

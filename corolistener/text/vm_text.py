@@ -421,7 +421,7 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     stay = [(each["vm"], node_name(names, each["from"]), describe_refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], node_name(names, each["from"]), f"in conflict: it {each['why']}") for each in answer["frozen"]]
     for left in answer["unprotected_by_node"]:
-        stay += [(each["name"], node_name(names, left["node"]), _describe_unprotected_vm(each)) for each in left["vms"]]
+        stay += [(each["name"], node_name(names, left["node"]), describe_unprotected_vm(each)) for each in left["vms"]]
     if stay:
         if len(rows) > 1:
             yield ""
@@ -431,7 +431,7 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
     yield "; ".join([_forecast_verdict(answer, gaps, without), *unprotected_lines(answer["unprotected_by_node"], names)])
 
 
-def _describe_unprotected_vm(vm: UnprotectedVm) -> str:
+def describe_unprotected_vm(vm: UnprotectedVm) -> str:
     return f"not protected, because {unmanaged.describe_reason(vm['why'])}"
 
 

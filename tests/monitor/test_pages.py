@@ -73,6 +73,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             web.shows("/", "All is well", "3 of 3", "No incident is recorded")
             web.shows("/plan?lose=1", "Every VM would find a node", "2 of 2 VMs", "the master would be lost")
             web.shows("/plan?lose=1&lose=3", "The quorum would be lost", "no node")
+            assert "quorum" not in web.shows("/plan?lose=1&lose=2&lose=3", "no node would be left").text
             web.shows("/vm?name=db", "it would start on", "can take it as soon as")
             cluster.play("agent n1 fails", "kill n1", "advance 10s")
             web.shows("/", "is lost", "2 VMs are down", "no proof yet", "ongoing")
@@ -152,6 +153,16 @@ def test_only_cockpit_gets_buttons_and_they_fit_the_state(tmp_path: Path) -> Non
     assert not [key for _, each in vms.tags for key in each if key.startswith("on") or key in ("autofocus", "style")]
     offered = {each["data-action"] for _, each in vms.tags + nodes.tags if "data-action" in each}
     assert offered == set(re.findall(r'^  "([a-z-]+)": \{', COMMANDS.read_text(), re.MULTILINE))
+
+
+def test_a_stale_page_in_cockpit_links_to_the_other_hosts(tmp_path: Path) -> None:
+    cluster = Recorded(tmp_path, *BEGIN)
+    with site(tmp_path, socket=tmp_path / "page") as web:
+        web.shows("/", "The daemon does not answer", "Try another node")
+        with cluster.daemon():
+            web.shows("/vms", "big")
+        banner = web.shows("/vms", "The daemon does not answer").body.partition("<main>")[0]
+    assert re.findall(r':9090/corolistener" [^>]*><bdi>(\w+)', banner) == ["n1", "n3"]
 
 
 def test_wrong_addresses_are_answered_and_readers_cost_the_daemon_nothing(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ def _staying_row(name: str, why: str, managed: bool = True, tried: bool = False)
 def _staying_rows(planned: Forecast, halted: bool) -> Iterator[DrainRow]:
     for node in planned["unprotected_by_node"]:
         for vm in node["vms"]:
-            yield _staying_row(vm["name"], vm["why"], managed=False)
+            yield _staying_row(vm["name"], vm_text.describe_unprotected_vm(vm), managed=False)
     for owed in planned["owed"]:
         tried = not halted and dry_runs.is_tried_despite(owed["refusals"])
         yield _staying_row(owed["vm"], vm_text.describe_refusals(owed["refusals"]), tried=tried)
