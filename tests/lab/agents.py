@@ -14,12 +14,14 @@ import socketserver
 import threading
 from enum import Enum
 from pathlib import Path
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from lab.machine import LabError
 
 if TYPE_CHECKING:
     from lab.cluster import Cluster
+    from lab.host import Host
     from lab.node import Node
 
 SOURCE = Path(__file__).with_name("fence_lab")
@@ -149,6 +151,25 @@ class Power:
             except LabError as error:
                 return 1, f"Failed: {error}"
         return None
+
+
+class HostPower(Power):
+    """The power switch of whole hosts, which are the nodes 1, 2 ... It only switches off: add the agent with `--then off`."""
+
+    def __init__(self, hosts: "list[Host]") -> None:
+        super().__init__(SimpleNamespace(nodes=hosts))
+        for nodeid, host in enumerate(hosts, 1):
+            host.nodeid = nodeid
+
+    def __enter__(self) -> "Power":
+        for host in self.cluster.nodes:
+            host.before_boot.append(self.install)  # a socket belongs to one mount of the host's overlay
+        return super().__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        for host in self.cluster.nodes:
+            host.before_boot.remove(self.install)
+        super().__exit__()
 
 
 class _Socket(socketserver.ThreadingUnixStreamServer):

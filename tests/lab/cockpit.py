@@ -21,6 +21,11 @@ CENTRE = """(element => {
     const x = box.x + box.width / 2, y = box.y + box.height / 2;
     return element.contains(document.elementFromPoint(x, y)) ? [frame.x + x, frame.y + y] : null;
 })"""
+CHOOSE = """((list, value) => {
+    if (!list) return false;
+    list.value = value;
+    return list.dispatchEvent(new Event("change", {bubbles: true}));
+})"""
 
 
 def add_administrator(host: Host) -> None:
@@ -30,10 +35,11 @@ def add_administrator(host: Host) -> None:
 
 
 class Cockpit(Browser):
-    """`text`, `shows` and `in_page` are about our page. `value` is about Cockpit's own window around it."""
+    """`text`, `shows` and `in_page` are about the current page. `value` is about Cockpit's own window around it."""
 
     def __init__(self, host: Host) -> None:
         super().__init__(beside=host)
+        self._package = "corolistener"
         self._contexts: dict[str, int] = {}
         """The id of each frame's context for scripts."""
 
@@ -45,9 +51,9 @@ class Cockpit(Browser):
         return message
 
     def in_page(self, script: str) -> Any:
-        """Return the value of a script in our page's frame, or None while that is loading."""
+        """Return the value of a script in the page's frame, or None while that is loading."""
         frames = [each["frame"] for each in self.call("Page.getFrameTree")["frameTree"].get("childFrames", ())]
-        ours = next((each["id"] for each in frames if "/corolistener/" in each["url"]), None)
+        ours = next((each["id"] for each in frames if f"/{self._package}/" in each["url"]), None)
         if ours not in self._contexts:
             return None
         try:
@@ -73,13 +79,39 @@ class Cockpit(Browser):
             document.getElementById("login-button").click();
         """)
 
+    def go_to(self, package: str) -> None:
+        """Open another page of Cockpit, such as "machines"."""
+        self._package = package
+        self.open(f"{ADDRESS}/{package}")
+
+    def fill_in(self, selector: str, text: str) -> None:
+        self.press(selector)
+        self.in_page("document.activeElement.select()")
+        self.call("Input.insertText", text=text)
+
+    def choose(self, selector: str, value: str) -> None:
+        """Choose an option of a select element. The pointer cannot reach its list."""
+        script = f"{CHOOSE}(document.querySelector({json.dumps(selector)}), {json.dumps(value)})"
+        wait_for(lambda: self.in_page(script), f"{selector} is there", LIMIT_S, 0.2)
+
     def press(self, selector: str, clicks: int = 1) -> None:
-        """Click an element of our page as soon as it is enabled, and nothing covers it."""
-        script = f"{CENTRE}(document.querySelector({json.dumps(f'{selector}:not(:disabled)')}))"
+        """Click an element of the page as soon as it is enabled, and nothing covers it."""
+        script = f"{CENTRE}(document.querySelector({json.dumps(f'{selector}:not(:disabled, [aria-disabled=true])')}))"
         x, y = wait_for(lambda: self.in_page(script), f"{selector} can be clicked", LIMIT_S, 0.2)
         for count in range(1, clicks + 1):
             for kind in ("mousePressed", "mouseReleased"):
                 self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
+
+    def type_key(self, key: str, code: int) -> None:
+        for kind in ("keyDown", "keyUp"):
+            self.call("Input.dispatchKeyEvent", type=kind, key=key, windowsVirtualKeyCode=code)
+
+    def count_visible(self, selector: str) -> int:
+        return self.in_page(f"[...document.querySelectorAll({json.dumps(selector)})].filter(e => e.checkVisibility()).length")
+
+    def fits(self) -> bool:
+        """Return whether neither the page nor its dialog needs scrolling to the side."""
+        return self.in_page("[...document.querySelectorAll('html, dialog')].every(e => e.scrollWidth <= e.clientWidth)")
 
     def photograph(self, path: Path) -> None:
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))

@@ -14,7 +14,7 @@ it writes survives a loss of power. A host is in namespaces like any other machi
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
 `add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "everyday" (also virtinst
-and other tools), "cockpit" (also Cockpit with its page for VMs), "postgresql", "build" (what
+and other tools), "cockpit" (libvirt, virtinst, Cockpit and its page for VMs), "postgresql", "build" (what
 the package's build needs), "readme" (what the README installs), "bridge" (ifupdown), "pcs" (with Pacemaker), or "source"
 (libvirt, and what install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last three do not
 exist.
@@ -142,6 +142,8 @@ class Host(Machine):
         super().__init__(name, directory)
         self._plug, self.number = plug, number
         self._layer = layer
+        self.before_boot: list[Callable[[Host], None]] = []
+        """Called at each later boot, when the disk is mounted and no unit has started."""
         self._lower = f"{root.with_name(layer)}/files:{root}" if layer else str(root)
         self._cgroup = f"{directory.parent.name}-{name}"
 
@@ -212,6 +214,8 @@ class Host(Machine):
         """Connect the host to the network and let systemd boot it. Return when all units are started, or have failed."""
         self.init.ready()
         self._plug(self, self.number)
+        for prepare in self.before_boot:
+            prepare(self)
         self.init.tell("go")
         if not poll(lambda: self.state() in ("running", "degraded", "maintenance") or not self.on, LIMIT_S) or not self.on:
             raise LabError(f"{self.name} did not boot: {self.state()}")

@@ -1,23 +1,23 @@
 """The page "Cluster" of the package, in Chromium and Debian's Cockpit.
 
-The screenshots are left in pytest's temporary directory. docs/cockpit.png is vms.png.
+The screenshots are left in the folder that SCREENSHOTS names, or in pytest's temporary directory. docs/cockpit.png is vms.png.
 """
 
 import json
+import os
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from urllib.parse import quote
 from xml.sax.saxutils import escape
 
 import pytest
 
-from lab.agents import PASSWORD, PROGRAM, Power
+from lab.agents import PASSWORD, PROGRAM, HostPower, Manner, Power
 from lab.cluster import Cluster, Host, wait_for
 from lab.cockpit import ADDRESS, USER, Cockpit, add_administrator
 from lab.cockpit import PASSWORD as LOGIN
 from lab.hypervisor import domain_xml
-from lab.install.test_install import EXAMPLES, UNSAFE, invitation, with_values
+from lab.install.test_install import EXAMPLES, UNSAFE, invitation, status, with_values
 from lab.install.test_install_vms import running, start_vm
 from lab.install.test_package import exists, install
 from lab.machine import SHARED
@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.long, pytest.mark.skipif(bool(NO_BROWSER), reason=NO_B
 
 ODD = """--force "a" 'b' <script>$(id)+%41&"""
 DARK, LIGHT = "rgb(13, 18, 27)", "rgb(243, 245, 249)"
+PHONE = 390, 844
 # Debian 13's Cockpit shows no console for a VM without a screen.
 SCREEN = "<graphics type='vnc' autoport='yes' listen='127.0.0.1'/>"
 # Records the words of each command that the page starts.
@@ -57,22 +58,33 @@ def servers(host: Host) -> list[str]:
 
 
 @pytest.fixture
-def pair(rack: Cluster, package: Path) -> Iterator[list[Host]]:
-    """Yield the README's two hosts. They can have no watchdog, so the lab's power switch fences them."""
-    first, second = hosts = rack.add_hosts(2, "cockpit")
-    for nodeid, each in enumerate(hosts, 1):
+def shots(tmp_path: Path) -> Path:
+    folder = Path(os.environ.get("SCREENSHOTS", tmp_path))
+    folder.mkdir(parents=True, exist_ok=True)
+    return folder
+
+
+@pytest.fixture
+def hosts(rack: Cluster) -> list[Host]:
+    return rack.add_hosts(2, "cockpit")
+
+
+@pytest.fixture
+def power(hosts: list[Host], package: Path) -> Iterator[Power]:
+    """Make the README's pair. Its hosts can have no watchdog, so the lab's power switch fences them. Yield that switch."""
+    first, second = hosts
+    for each in hosts:
         install(each, package)
-        each.nodeid = nodeid  # the power switch needs it
+        add_administrator(each)
     example = first.path(f"{EXAMPLES}/corolistener.toml")
     example.write_text(with_values(example.read_text(), **UNSAFE))
     init = f"corolistener init --yes --name vms --vms qemu:///system --shared-storage {SHARED}"
     join, token = invitation(first.run(init.split()).stdout)
     second.run(join, input=token)
-    add_administrator(first)
-    with Power(SimpleNamespace(nodes=hosts)):
+    with HostPower(hosts) as switch:
         agent = f"corolistener fence agent add {first.name},{second.name} {PROGRAM} plug={{name}} passwd=- --then off"
         first.run(agent.split(), input=f"{PASSWORD}\n")
-        yield hosts
+        yield switch
 
 
 def define_and_start(host: Host, xml: str) -> None:
@@ -94,6 +106,15 @@ def open_tab(page: Cockpit, name: str) -> None:
     wait_for(lambda: page.text(f"{link}[aria-current]"), f"the page /{name} is shown")
 
 
+def photograph_both_sizes(page: Cockpit, shots: Path, name: str) -> None:
+    page.screen(1280, 1000)
+    page.photograph(shots / f"{name}.png")
+    page.screen(*PHONE)
+    wait_for(page.fits, f"{name} fits a phone")
+    page.photograph(shots / f"{name}-390.png")
+    page.screen()
+
+
 def agree(page: Cockpit, question: str) -> None:
     page.shows(question, within="dialog[open]")
     page.press("#agree")
@@ -111,6 +132,10 @@ def use_the_buttons_of_a_vm(page: Cockpit, rack: Cluster, first: Host, second: H
     page.press(button("stop", "web"), clicks=2)
     page.shows("Stop web?", "Its power is not cut", within="dialog[open]")
     page.press("#cancel")
+    page.press(button("restart", "web"))
+    page.shows("Restart web?", within="dialog[open]")
+    page.type_key("Escape", 27)
+    wait_for(lambda: page.in_page("document.activeElement.id") == "restart-web", "the button has the focus again")
     assert page.in_page("commands") == []
 
     page.in_page(f"window.migrate = document.querySelector({json.dumps(button('migrate', 'web'))}), null")
@@ -149,8 +174,10 @@ def drain_and_be_refused(page: Cockpit, rack: Cluster, first: Host, second: Host
     page.shows("not protected", "/var/lib/libvirt/images")
     open_tab(page, "")
     page.press(button("drain", second.name))
-    page.shows(f"if {second.name} were drained", "web", within="dialog[open]")
-    page.photograph(shots / "question.png")
+    page.shows("1 of 4 VMs would stay", within="dialog[open]")
+    page.shows("local", "stays", "not protected", "/var/lib/libvirt/images", within="#forecast tbody tr")
+    page.shows("web", first.name, within="#forecast")
+    photograph_both_sizes(page, shots, "drain")
     assert homes(first) == before
     page.press("#agree")
     close_report(page, "warn", f"{second.name} is in maintenance, but", "local")
@@ -160,12 +187,17 @@ def drain_and_be_refused(page: Cockpit, rack: Cluster, first: Host, second: Host
     page.press(button("migrate", "db"))
     agree(page, "Migrate db?")
     page.shows("maintenance", within="#reports .bad")
-    page.photograph(shots / "refusal.png")
+    photograph_both_sizes(page, shots, "refusal")
     close_report(page, "bad", "Migrate: db")
+    open_tab(page, "")
+    page.press(button("drain", first.name))
+    page.shows(f"No VM can move off {first.name}", "no other node takes VMs", within="dialog[open]")
+    assert page.count_visible("#agree") == 0
+    photograph_both_sizes(page, shots, "drain-impossible")
+    page.press("#cancel")
     second.run(["virsh", "destroy", "local"])
     second.run(["virsh", "undefine", "local"])
 
-    open_tab(page, "")
     page.press(button("end-maintenance", second.name))
     close_report(page, "", "is given VMs again")
     wait_for(lambda: homes(first) == before, "the VMs have returned", every=0.5)
@@ -192,9 +224,11 @@ def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
     start_unprotected_vm(rack, first, "scratch")
     open_tab(page, "vms")
     page.shows(ODD, "not protected", "scratch", "/var/lib/libvirt/images")
-    page.press("[type=search]")
-    page.call("Input.insertText", text="'b' <script>$(id)+")
-    wait_for(lambda: "web" not in page.text("table.vms"), "the list is filtered")
+    page.fill_in("[type=search]", "scrat")
+    wait_for(lambda: page.count_visible("table.vms tbody tr") == 1, "the list is filtered")
+    assert "scratch" in page.text("table.vms")
+    page.fill_in("[type=search]", "'b' <script>$(id)+")
+    wait_for(lambda: ODD in page.text("table.vms") and "scratch" not in page.text("table.vms"), "the list is filtered again")
     assert page.in_page("document.activeElement.value") == "'b' <script>$(id)+"
     page.press("table.vms a.name")
     page.shows(ODD, within="h1")
@@ -242,14 +276,18 @@ def outlast_failures(page: Cockpit, first: Host, second: Host, shots: Path) -> N
     close_report(page, "", f"{ODD} runs on {first.name}")
 
 
-def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path: Path) -> None:
-    first, second = pair
+def test_everyday_work_needs_no_shell(rack: Cluster, hosts: list[Host], power: Power, shots: Path) -> None:
+    first, second = hosts
     for name, host in (("web", first), ("db", first), ("dns", first), ("mail", second), ("shop", second)):
         start_vm(rack, host, name)
 
     with Cockpit(first) as page:
         page.log_in(administrative=False)
-        page.shows("Turn on administrative access")
+        page.shows("Turn on administrative access", "Limited access")
+        page.screen(*PHONE)
+        page.click("#toggle-menu")
+        wait_for(lambda: "Limited access" in page.value("document.body.innerText"), "the menu Session has the switch")
+        page.photograph(shots / "limited-390.png")
         assert (page.text("#page"), sockets(first)) == ("", [])
         assert page.in_page("runCommand(['vm', 'stop', 'web']).then(done => { window.problem = done.error.problem; }), 1")
         wait_for(lambda: page.in_page("window.problem") == "access-denied", "Cockpit refuses a command")
@@ -261,27 +299,27 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
     with Cockpit(first) as page:
         page.log_in(administrative=True)
         page.shows("All is well", "5 of 5", "No incident is recorded", f"live from {first.name}")
-        page.photograph(tmp_path / "healthy.png")
+        page.photograph(shots / "healthy.png")
         assert [(each.stat().st_uid, each.stat().st_mode & 0o777) for each in sockets(first)] == [(0, 0o600)]
         open_tab(page, "vms")
         page.shows("Console", within="table.vms")
         page.screen(1200, 515)
-        page.photograph(tmp_path / "vms.png")
+        page.photograph(shots / "vms.png")
         page.screen()
-        follow_the_theme(page, tmp_path)
+        follow_the_theme(page, shots)
         link = page.in_page(f"document.querySelector({json.dumps(console('mail'))}).href")
         assert link == f"https://{second.address}:9090/machines#/vm?name=mail&connection=system"
 
         use_the_buttons_of_a_vm(page, rack, first, second)
-        drain_and_be_refused(page, rack, first, second, tmp_path)
+        drain_and_be_refused(page, rack, first, second, shots)
         use_odd_names(page, rack, first)
-        outlast_failures(page, first, second, tmp_path)
+        outlast_failures(page, first, second, shots)
         assert [each for each in page.complaints if "corolistener" in each] == []
 
         page.press(console(ODD))
         machines = """document.querySelector('iframe[name$="/machines"]')?.contentDocument.body?.innerText ?? ''"""
         wait_for(lambda: all(each in page.value(machines) for each in (ODD, "Console")), "Cockpit shows the VM", every=0.5)
-        page.photograph(tmp_path / "console.png")
+        page.photograph(shots / "console.png")
 
         (old,) = sockets(first)
         page.open(f"{ADDRESS}/corolistener")
@@ -298,8 +336,10 @@ def test_everyday_work_needs_no_shell(rack: Cluster, pair: list[Host], tmp_path:
     wait_for(lambda: not sockets(first) and not servers(first), "the server has ended with the browser", every=0.5)
 
 
-def test_the_history_names_the_person_behind_cockpit_and_sudo(rack: Cluster, pair: list[Host], tmp_path: Path) -> None:
-    first, second = pair
+def test_the_history_names_the_person_behind_cockpit_and_sudo(
+    rack: Cluster, hosts: list[Host], power: Power, shots: Path
+) -> None:
+    first, second = hosts
     start_vm(rack, second, "web")
     with Cockpit(first) as page:
         page.log_in(administrative=True)
@@ -312,7 +352,84 @@ def test_the_history_names_the_person_behind_cockpit_and_sudo(rack: Cluster, pai
         open_tab(page, "events")
         page.shows(f"{USER} at {first.name} asked to stop web", f"web stopped on {second.name}")
         page.shows(f"{USER} at {first.name} asked to start web")
-        page.photograph(tmp_path / "events.png")
+        page.photograph(shots / "events.png")
+
+
+def go_stale(page: Cockpit, host: Host, other: Host, unit: str, banner: str, shots: Path) -> None:
+    """Freeze a unit. For the browser, a frozen Cockpit is like a host without power: it does not even close the connection."""
+    host.run(["systemctl", "kill", "--signal=STOP", unit])
+    try:
+        page.shows("does not answer", f"Open Cockpit on {other.name}", within=banner)
+        link = page.in_page(f"document.querySelector('{banner} a').href")
+        assert link == f"https://{other.address}:9090/corolistener"
+        assert page.count_visible("[data-action], .verdict.ok, #reports .ok") == 0
+        photograph_both_sizes(page, shots, f"stale-{unit}")
+    finally:
+        host.run(["systemctl", "kill", "--signal=CONT", unit])
+    wait_for(lambda: page.count_visible("[data-action]"), "the buttons are back", every=0.5)
+
+
+def photograph_the_night(page: Cockpit, shots: Path, name: str) -> None:
+    """Every page names the unprotected VM."""
+    for tab in ("vms", "incidents", "events", ""):
+        open_tab(page, tab)
+        page.shows("scratch", within="main")
+        wait_for(lambda: "Asking the cluster" not in page.text("main"), "all answers are there", every=0.3)
+        photograph_both_sizes(page, shots, f"{name}-{tab or 'overview'}")
+
+
+def test_the_other_host_shows_the_failover_of_the_master(rack: Cluster, hosts: list[Host], power: Power, shots: Path) -> None:
+    master, other = hosts if status(hosts[0])["master"] == hosts[0].nodeid else reversed(hosts)
+    for name, host in (("web", master), ("db", master), ("mail", other)):
+        start_vm(rack, host, name)
+    start_unprotected_vm(rack, master, "scratch")
+
+    with Cockpit(other) as page:
+        page.log_in(administrative=True)
+        page.shows("master", "web", "db", "not protected", within=f"#node-{master.nodeid}")
+        open_tab(page, "plan")
+        for each in hosts:
+            page.press(f"#node-{each.nodeid}")
+        page.shows("no node would be left")
+        assert "quorum" not in page.text("main")
+        photograph_both_sizes(page, shots, "what-if")
+        open_tab(page, "")
+
+        master.power_off()
+        page.shows("master", "web", "db", "mail", within=f"#node-{other.nodeid}")
+        page.shows(f"{master.name} is off")
+        wait_for(lambda: [rack.storage.counts(name).starts for name in ("web", "db", "mail")] == [2, 2, 1], "the VMs boot")
+        photograph_the_night(page, shots, "night-survivor")
+
+        master.power_on()
+        page.shows("2 of 2")
+        photograph_the_night(page, shots, "morning-survivor")
+
+    with Cockpit(master) as page:
+        page.log_in(administrative=True)
+        page.shows("2 of 2", f"live from {master.name}")
+        photograph_the_night(page, shots, "morning-returned")
+        open_tab(page, "vms")
+        page.press(button("migrate", "web"))
+        agree(page, "Migrate web?")
+        page.shows(f"web runs on {master.name}", within="#reports .ok")
+        go_stale(page, master, other, "cockpit", "#notice", shots)
+
+        power.manner[other.nodeid] = Manner.FAILS
+        other.power_off()
+        page.shows("waiting for proof")
+        page.press(button("restart", "web"))
+        agree(page, "Restart web?")
+        page.shows(f"corolistener fence --confirm {other.name}", within="#reports code")
+        assert "`" not in page.text("#reports")
+        photograph_both_sizes(page, shots, "unconfirmed")
+        page.shows("no proof yet", within="#reports .bad")
+
+        power.manner[other.nodeid] = Manner.WORKS  # this agent has been through a power cycle
+        wait_for(lambda: homes(master) == dict.fromkeys(("web", "db", "mail"), master.name), "the VMs fail over", 120, 0.5)
+        close_report(page, "bad", "Restart: web")
+        open_tab(page, "")
+        go_stale(page, master, other, "corolistener", "#banners", shots)
 
 
 def test_a_removal_takes_the_page_out_of_cockpit(rack: Cluster, package: Path) -> None:
