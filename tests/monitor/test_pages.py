@@ -22,6 +22,7 @@ BEGIN = (
 HOSTILE = ("<script>alert(1)</script>", '"><img src onerror>', "' autofocus '", "{{7*7}}", "a&b#c?d+e%41", "..", "-x`b`", "дом")
 NAMED = ("/", "/vms", "/node?id=1", "/plan?lose=1")
 COMMANDS = Path(__file__).parents[2] / "cockpit/commands.js"
+BUTTONS = Path(__file__).parents[2] / "corolistener/monitor/templates/buttons.html"
 
 
 def actions(reply: Reply, subject: str) -> list[str]:
@@ -151,7 +152,7 @@ def test_only_cockpit_gets_buttons_and_they_fit_the_state(tmp_path: Path) -> Non
     assert [actions(nodes, each) for each in ("n1", "n3")] == [["drain"], ["end-maintenance"]]
     assert [each["value"] for tag, each in vms.tags if tag == "option"] == ["n1", "n2", "n3"]
     assert not [key for _, each in vms.tags for key in each if key.startswith("on") or key in ("autofocus", "style")]
-    offered = {each["data-action"] for _, each in vms.tags + nodes.tags if "data-action" in each}
+    offered = set(re.findall(r'button\("([a-z-]+)"', BUTTONS.read_text()))
     assert offered == set(re.findall(r'^  "([a-z-]+)": \{', COMMANDS.read_text(), re.MULTILINE))
 
 
