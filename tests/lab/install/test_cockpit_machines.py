@@ -5,9 +5,11 @@ import pytest
 from corolistener.cli.common.libvirt_defaults import QEMU_CONF
 from lab import manual
 from lab.cluster import NETWORK, NETWORK6, Cluster, Host, wait_for
+from lab.cockpit import Cockpit, add_administrator
 from lab.install.test_install import found_cluster, install, invitation, members
 from lab.install.test_install_vms import running, start_vm
 from lab.machine import LIMIT_S, SHARED
+from lab.page import NO_BROWSER
 
 pytestmark = pytest.mark.long
 
@@ -128,3 +130,39 @@ def test_a_new_vm_lands_on_the_share(rack: Cluster, package) -> None:
 
     second.run(["virsh", "autostart", "new"])
     wait_for(lambda: not second.run(["virsh", "list", "--autostart", "--name"]).stdout.strip(), "autostart is off again")
+
+
+@pytest.mark.skipif(bool(NO_BROWSER), reason=NO_BROWSER)
+def test_a_vm_that_cockpit_creates_is_protected(rack: Cluster, package) -> None:
+    first, second = hosts = rack.add_hosts(2, "cockpit")
+    found_cluster(hosts, package, vms=True)
+    add_administrator(first)
+    for each in hosts:
+        each.ip("route add default dev vmbr0")  # as on a real host; virt-install takes the bridge of that route
+        for command in manual.commands("vms", "Cockpit")[2:]:  # a fresh host has no pool `default`
+            each.run(command.replace("/srv/vms", SHARED).split())
+    first.run(["xorrisofs", "-quiet", "-o", f"{SHARED}/installer.iso", "/etc/hostname"])
+
+    with Cockpit(first) as page:
+        page.log_in(administrative=True)
+        page.shows("2 of 2")
+        page.go_to("machines")
+        page.press("#create-new-vm")
+        page.fill_in("#vm-name", "new")
+        page.choose("#source-type", "file")
+        page.fill_in("#source-file-group input", f"{SHARED}/installer.iso")
+        page.shows("installer.iso", within="[role=listbox]")
+        page.press("[role=listbox] button")
+        page.press("#os-select-group .pf-c-select__toggle-button")
+        page.press("#os-select button")  # the first system, because Cockpit hides those whose support has ended
+        page.fill_in("#storage-limit", "1")
+        page.press("#create-and-run")
+        await_managed(first, "new")
+        assert f"{SHARED}/images/new.qcow2" in first.run(["virsh", "domblklist", "new"]).stdout
+
+        page.go_to("corolistener")
+        page.shows("new", within="#node-1")
+        page.press("nav a[href='#/vms']")
+        page.press("#migrate-new")
+        page.press("#agree")
+        page.shows(f"new runs on {second.name}", within="#reports")
