@@ -37,7 +37,7 @@ def describe_fate(row: UnprotectedRow, names: dict[int, str]) -> str:
     if row["down"] == "crash":
         return "it has crashed"
     if row["down"] and is_active(row):
-        return f"it was {row['state']} when {host} was last seen"
+        return f"it was {row['state']} when {host} was last seen, and still is if {host} is on"
     if row["down"]:
         return f"it went down with {host}"
     return f"it was {row['state']} when {host} last listed its VMs" if state_word(row) == "in-doubt" else ""

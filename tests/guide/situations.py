@@ -98,6 +98,7 @@ SITUATIONS = {
     "web --to n1": Situation(then=ON_N1),
     "^vms: .*vm list.*www +n1 +off": Situation(STOPPED, home="n1"),
     "vm forget": Situation(STOPPED, "web: in nobody's care"),
+    "vm list.*says manage no": Situation("order n1 policy web manage=no; advance 3s", home="n1", exact=False),
     "--manage no": Situation(then="in nobody's care; runs on n1", home="n1"),
     "--manage yes": Situation("order n1 policy web manage=no; advance 3s", ON_N1, home="n1"),
     "web +n1|--lose n1|--nodes n1|vm uri": Situation(home="n1"),
@@ -114,6 +115,7 @@ ON_BOTH_RACKS = (
 
 ON_REAL_MACHINES = {
     **dict.fromkeys(ON_BOTH_RACKS, "lab/rack/test_guide.py"),
+    "# corolistener vm dismiss ": "lab/vms/test_one_list.py",
     "^tutorial: ": "bench/test_scripts.py",
     "^backups: n1# (install|echo|backup-vms|ls|cp|virt-xml web|tar) ": "lab/install/test_manual_vms.py",
     "^vms: n1# (virsh (blockcopy|attach-device)|virt-xml web --edit (target|--network))": "lab/install/test_manual_vms.py",

@@ -44,6 +44,8 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
         web.shows("/plan?lose=3", "cannot be listed for n3")
         for path in ("/node?id=3", "/vms"):
             web.shows(path, "shop", "it was running when n3 was last seen")
+        with site(tmp_path, socket=tmp_path / "page") as cockpit:
+            assert actions(cockpit.shows("/vms", "was last seen"), "shop") == ["dismiss"]
 
 
 def test_the_mirrors_are_listed_with_their_copies(tmp_path: Path) -> None:

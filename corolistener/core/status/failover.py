@@ -204,6 +204,8 @@ def gaps_after_shutdown(s: StatusScope, node: NodeId) -> list[Gap]:
         return [_make_gap(Lack.UNKNOWN, lost)]
     if len(s.group.present) == 1:
         return []
+    if not keeps_quorum_without(s, lost):  # a harmless gap would hide this one
+        return [_make_gap(Lack.QUORUM)]
     harmless = {each.value for each in (Lack.AGENT, Lack.PROOF, Lack.LINK, Lack.LOCKS, Lack.DISARMED, Lack.PANIC)}
     return [each for each in hold_gaps(s, lost) + gaps_after_loss(s, lost) if each["why"] not in harmless]
 
