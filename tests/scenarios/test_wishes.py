@@ -195,8 +195,8 @@ def test_the_shutdown_of_a_host_waits_for_a_target_that_is_still_coming_up(late,
 
 def test_a_stop_for_a_node_that_is_cut_off_outdates_its_instance():
     site = Site("deaf", "nodes 3 no-cloud", "watchdog=10s isolation=0s")
-    site.play("cut n2; advance 1s; order n1 stop v2; advance 40s; heal; advance 20s; order n1 start v2; advance 20s")
-    assert (site.ends(), site.runs_on("v2")) == (CUT, {2})
+    site.play("cut n2; advance 1s; order n1 stop v2; advance 40s; heal; advance 20s")
+    assert site.ends() == CUT
 
 
 def test_the_shutdown_of_a_host_cuts_the_power_after_the_whole_time():

@@ -196,10 +196,10 @@ def _update_row(draft: Draft, row: Placed, node: NodeId, report: Report) -> None
 
 
 def _is_stop_interrupted(row: Placed, node: NodeId, report: Report) -> bool:
-    """Return whether the node was lost while the guest shut down. The proof has ended the stop, and outdated the instance."""
+    """Return whether the VM was stopped while its node was lost. The proof has ended the stop, and outdated the instance."""
     is_off_here = row.node == node and not (row.on or row.to or row.frozen)
     is_suspended = report.state is VmState.SUSPENDED and report.pause in (Pause.OTHER.value, Pause.NODE.value)
-    return is_off_here and is_suspended and report.ending and report.generation == row.generation - 1
+    return is_off_here and is_suspended and 0 < report.generation == row.generation - 1
 
 
 def _on_brought_instance(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
