@@ -31,7 +31,7 @@ STORIES = {
     "nodes": (
         ("maintenance n2 on", 0, "n2 is in maintenance"),
         ("maintenance n2 off", 1, "n2 is not in maintenance"),
-        ("drain n1", 0, "n1 is in maintenance"),
+        ("drain n1", 0, "n1 is drained"),
         ("node edit n2 --priority 5 --replication off", 0, "has these values already"),
     ),
     "cluster": (

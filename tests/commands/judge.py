@@ -93,7 +93,8 @@ def _untrue(record: Record, step: Step) -> Iterator[str]:
         yield f"{step.name} succeeds, but {lies[-1]}"
     if step.name in ENDERS and not step.name.endswith("force"):
         ends = [each.how for each in record.ends if each.vm == VM and step.at <= each.at <= at]
-        if Ending.CUT in ends and "forced" not in step.result.fields and not record.guest_crashed:
+        is_overruled = record.named("relocate-force")  # the VM has booted elsewhere, and that command reports the cut
+        if Ending.CUT in ends and "forced" not in step.result.fields and not (record.guest_crashed or is_overruled):
             yield f"{step.name} does not say that the power was cut"
         if ends == [Ending.CLEAN] and "forced" in step.result.fields:
             yield f"{step.name} says that the power was cut, but the guest has shut down"

@@ -41,6 +41,8 @@ def conditions(record: Record) -> set[str]:
 
 
 def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
+    if step.name == "stop" and record.named("deaf-guest"):
+        return {OFF} | allowed  # the stop is given up, also if no command waits any more
     if step.name in STOPS:
         return {OFF}
     if step.name == "stop-cancel":

@@ -22,6 +22,7 @@ from corolistener.diagnosis.verdict import HARMLESS
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.monitor.metrics import Metrics
 from corolistener.monitor.pages import Pages
+from corolistener.monitor.questions import Questions
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.settings.schema import Settings
 from corolistener.text import vm_text
@@ -102,7 +103,7 @@ def test_a_start_that_is_in_doubt_blocks_the_failover():
 @pytest.fixture(scope="module")
 def watcher():
     made = SimpleNamespace(snapshot=Snapshot())
-    made.pages = Pages(made, None, "", in_cockpit=False)
+    made.pages = Pages(made, Questions("/nonexistent"), "", in_cockpit=False)
     return made
 
 

@@ -283,7 +283,7 @@ def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
 def test_an_unseen_start_may_have_replaced_a_leftover():
     state = Isolating().world.daemons[2].pump.core.state
     instance = state.instances.vms["v2"]
-    instance.pause.mark_from_birth()
+    instance.pause.on_instance_appeared(migrated=False, suspending=False)
     row = replace(state.replica.ledger.placements["v2"], generation=2)
     assert stages._is_leftover(state, instance, row)
     state.instances.on_hypervisor_lost()

@@ -400,7 +400,9 @@ def test_wishes_that_contradict_each_other_are_refused_when_they_are_said(typed:
         "corolistener: ghost cannot"
     )
     assert "cannot be combined" in typed("vm", "set", "web", "--manage", "no", "--priority", "3").err
-    assert scene.node.log.lines == [("request", {"verb": "vm-set", "uid": "0", "pid": str(os.getpid())})] * 2
+    assert scene.node.log.lines == [
+        ("request", {"verb": "vm-set", "uid": "0", "pid": str(os.getpid()), "vm": vm}) for vm in ("web", "ghost")
+    ]
 
 
 def test_a_vm_of_this_node_comes_under_our_care(typed: Type, scene: Scene) -> None:

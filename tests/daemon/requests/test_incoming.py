@@ -11,6 +11,7 @@ from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import InstanceChanged
+from corolistener.daemon.control.sessions import Peer
 from corolistener.daemon.control.verbs import VERBS
 from corolistener.daemon.requests import starts
 from corolistener.daemon.requests.operators import Operators
@@ -91,8 +92,10 @@ class Target:
         """`meanwhile` is called when the daemon first waits."""
         operators = self.operators
         operators.guarded = SimpleNamespace(on_hook_request=lambda _: None, vms_writing_to=lambda _: sharing)
-        session = SimpleNamespace(peer=SimpleNamespace(uid=uid))
-        request = SimpleNamespace(args={"vm": "web", "operation": operation}, session=session, progress=self.progress.append)
+        session = SimpleNamespace(peer=Peer(1, uid, 0, "client"))
+        request = SimpleNamespace(
+            args={"vm": "web", "operation": operation}, session=session, progress=self.progress.append, user=""
+        )
 
         async def ask():
             question = asyncio.create_task(VERBS["may-start"].method(operators, request))
