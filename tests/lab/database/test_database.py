@@ -113,7 +113,10 @@ def test_under_asynchronous_replication_the_loss_is_counted_and_shown(cluster: C
     wait_for(lambda: noted(master, "database-discarded")[before:], "the former master reports its loss", LIMIT_S)
     [count] = re.findall(r"transactions=(\w+)", noted(master, "database-discarded")[-1])
     assert int(count) >= 7, "the daemons' events are transactions too"
-    wait_for(lambda: f"transactions={count}" in master.cli("events", "--code", "database-discarded").stdout, "it is shown")
+    wait_for(
+        lambda: f"transactions={count}" in master.cli("events", "--details", "--code", "database-discarded").stdout,
+        "it is shown",
+    )
     replicate(cluster, SYNCHRONOUS)
 
 

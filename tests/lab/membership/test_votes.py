@@ -83,7 +83,10 @@ def log_levels_change(loud: Node, quiet: Node) -> None:
     loud.cli("node", "edit", "3", "--name", "third")
     wait_for(lambda: "ChangeAsked" in "".join(noted(loud, "step")), "the core's steps are logged")
     wait_for(lambda: loud.quorate() and "[QB    ] IPC credentials" in loud.output("corosync"), "corosync logs more")
-    wait_for(lambda: f"version={version}" in quiet.cli("events", "--code", "config-committed").stdout, "the store has all")
+    wait_for(
+        lambda: f"version={version}" in quiet.cli("events", "--local", "--details", "--code", "config-committed").stdout,
+        "the store has all",
+    )
     assert not noted(quiet, "config-committed", version=version)
 
 
