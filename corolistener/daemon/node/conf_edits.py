@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 
 from corolistener.core.model.config import Cluster
+from corolistener.core.model.view import NO_RING
 from corolistener.core.protocol import commands
 from corolistener.daemon.node.node import Node
 from corolistener.errors import ConfigError, EffectError
@@ -44,6 +45,8 @@ async def read_unless_edited(node: Node, path: str) -> Cluster:
             break
     if files().may_adopt_file(found.id):
         return found
+    if node.core.ring == NO_RING and found.id.version > before.version:
+        return files().own  # `config pull` has fetched it, and corosync loads it at its start
     why = f"{path} was edited by hand: `{commands.config_push_command(path)}` applies the edit on all nodes"
     node.log.say("config-differs", version=found.id.version, agreed=before.version, why=why)
     return files().own

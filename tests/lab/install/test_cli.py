@@ -120,7 +120,7 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
     text = n4.cli("status", "--verbose").stdout
     assert text.startswith("In trouble: ")
     assert "\nthis node has no quorum: what follows is what it last knew\n" in text
-    assert "NOT quorate" in text
+    assert "NO quorum" in text
     assert "no master" in text
 
 
@@ -420,7 +420,7 @@ def test_corosync_stopped(make_cluster: MakeCluster) -> None:
     wait_for(lambda: noted(n8, "corosync-lost"), "the daemon knows")
     assert "no quorum" in refused(n8, "config", "push", put(n8, n8.corosync_conf))
     assert "no quorum" in refused(n8, "node", "add", f"{NETWORK}.49")
-    assert "NOT quorate" in n8.cli("status").stdout
+    assert "NO quorum" in n8.cli("status").stdout
     assert n8.cli("config", "pull").stdout.endswith("is the newest there is\n")
     n8.stop_daemon()
     wait_for(lambda: n8.exits("daemon") == [0], "it ends, and well")

@@ -105,7 +105,7 @@ def stop_services(node: Node) -> None:
 
 def start_this_version(node: Node) -> None:
     node.release = None
-    node.start_corosync(restart="always", pull=False)
+    node.start_corosync(restart="always", pull=True)  # as the unit does: a master may have raised the version meanwhile
     node.start_daemon(supervised=True)
 
 

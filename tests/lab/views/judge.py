@@ -13,7 +13,7 @@ from lab.views.troubles import TROUBLES, Truth
 OVERVIEWS = ("status", "top --once", "page /")
 ALL_IS_WELL = r"All is well"
 ALL_WOULD_FAIL_OVER = r"the loss of any node$|any one node may fail|all VMs would fit|^yes: the VMs survive"
-NO_QUORUM = r"NOT quorate|node has no quorum|without a quorum"
+NO_QUORUM = r"NO quorum|node has no quorum|without a quorum"
 NO_PLAN = r"nothing can be planned"
 FALSE_CAUSES = {
     r"its settings|\[vms\] uri": (),
