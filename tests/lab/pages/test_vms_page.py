@@ -42,7 +42,7 @@ def change_and_exclude(typist: Typist) -> None:
     exclude, listing, include = manual.steps("vms", "Exclude a VM")
     typist.type(exclude)
     typist.repeat(listing)
-    assert "web is running on n1, and not protected" in typist.type(include._replace(host="n2", shown=[]), code=1)
+    assert "web runs on n1, and is not protected" in typist.type(include._replace(host="n2", shown=[]), code=1)
     typist.type(include)
 
 
