@@ -10,7 +10,7 @@ from lab.typist import Typist
 
 pytestmark = pytest.mark.long
 OMITTED = {
-    "top": ["on the heartbeat disk: its heartbeat stands still; bring it", "consequences not all VMs can fail over"],
+    "top": ["bring it back", "consequences not all VMs can fail over"],
     "Find out what is wrong": [
         "- this half does not get the vote: this node cannot use the heartbeat disk: ... [arbiter-refused]",
         "- n1 cannot use the heartbeat disk [heartbeat-disk-lost]",

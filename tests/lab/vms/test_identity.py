@@ -63,7 +63,7 @@ def test_settings_that_hide_a_running_vm_start_it_nowhere_else() -> None:
         wait_for(lambda: "not protected, because" in listed(n1, "raw"), "the list says what it is")
         assert "n3" in listed(n1, "raw")
         stays(lambda: made.witness.running_on("raw") == ["n3"], "it stays where it is, and runs nowhere else", 8)
-        assert "not managed; runs on n3" in refused(n1, "vm", "start", "raw", "--on", "n1")
+        assert "runs on n3, and is not protected" in refused(n1, "vm", "start", "raw", "--on", "n1")
         assert made.witness.starts("raw") == 1
         assert "raw" not in n1.hypervisor.states()
         restart_daemon_with(n3, 'manage = "tagged"\n', "")
