@@ -18,6 +18,7 @@ from effects.conffiles import conf
 from corolistener.confchange.reading import parse_cluster
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Cluster, Config
+from corolistener.core.model.view import NO_RING, RingId
 from corolistener.daemon import main
 from corolistener.daemon.node.shared_settings import settings_after_reload, shared_settings_use
 from corolistener.daemon.process.log import Log
@@ -43,6 +44,7 @@ class Said:
         self.shared = SimpleNamespace()
         self.state = self.core.state
         self.state.local_file.running, self.state.group.formed_once = cluster.id.version, True
+        self.state.group.ring = RingId(NodeId(1), 4)
         self.left = asyncio.Event()
 
     def send_reloading(self) -> None:
@@ -167,6 +169,15 @@ def test_an_edited_file_is_reported_and_not_spread(lived: Any, corosync_conf: Pa
     assert "WARNING config-differs" in log
     assert "agreed=5" in log
     assert str(corosync_conf) in log
+
+
+def test_a_newer_file_before_corosyncs_start_was_fetched_and_not_edited(lived):
+    async def story(node):
+        node.state.group.ring = NO_RING
+        node.path.write_bytes(conf(9))
+        await reload(node)
+
+    assert lived(story) == ""
 
 
 def test_an_edited_file_counts_when_corosync_runs_it(lived: Any) -> None:

@@ -107,6 +107,8 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "settings-status": ({},),
     "settings-change": ({"text": "[fuzz]\n", "base": ""},),
     "join-token": ({}, {"adds": 16, "old_protocol": False}),
+    "unprotected-vms": ({},),
+    "vm-dismiss": ({"vm": "fuzz"},),
     "prepare-restart": ({},),
     "journal-dump": ({"secrets": False},),
     "info": ({},),

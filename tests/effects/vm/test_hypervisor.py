@@ -334,7 +334,8 @@ def test_a_paused_instance_stores_nothing_in_the_disks_of_another(pretended, mon
                 await pretended.resume(vm)
             await pretended.see(vm, state, 1)
             known = pretended.told.instances[vm.name].vm
-            pretended.effect_.set_managed_rows({known.uuid: Placed(known, node, generation)})
+            healthy = replace(known, storages=frozenset())  # the stage's folder is no share, so it may count as failed
+            pretended.effect_.set_managed_rows({known.uuid: Placed(healthy, node, generation)})
             await pretended.stop(known)
             assert bool(kills) is killed
 
