@@ -125,6 +125,16 @@ def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
     assert hosts.timeout_ms(2) == 10_000
 
 
+def test_a_node_whose_vm_was_stopped_is_reset_because_its_writes_could_hit_a_restored_disk():
+    hosts = Isolating()
+    hosts.play("vm create p on n2 nodes=n2", "advance 5s")
+    hosts.unplug("n2")
+    hosts.play("order n1 stop v2", "advance 30s", "order n1 stop p", "advance 3s")
+    hosts.plug("n2")
+    hosts.play("advance 3s")
+    assert hosts.status(2)["isolation"]["why"].endswith("was stopped meanwhile")
+
+
 def test_no_isolation_ends_unless_the_ledger_rules_another_instance_out():
     s = Isolating().world.daemons[2].pump.core.state
     vms = stages._vms_to_isolate(s)

@@ -199,6 +199,14 @@ def test_a_stop_for_a_node_that_is_cut_off_outdates_its_instance():
     assert site.ends() == CUT
 
 
+def test_a_stop_after_the_proof_outdates_the_instance_of_a_vm_that_cannot_fail_over():
+    site = Site("deaf", "nodes 3 no-cloud", "watchdog=10s isolation=0s")
+    site.play("vm create p on n2 nodes=n2; advance 5s; cut n2; advance 40s; order n1 stop p; heal; advance 20s")
+    site.play("order n1 start p; advance 20s")
+    assert site.logged("StopVm(p,")
+    assert site.runs_on("p") == {2}
+
+
 def test_the_shutdown_of_a_host_cuts_the_power_after_the_whole_time():
     site = Site("deaf")
     site.play("order n1 maintenance n1; order n1 stop v2 time=600s; advance 30s; host-stops n2; advance 18s")

@@ -141,6 +141,13 @@ class Placed:
         """The nodes on which the VM's memory may be."""
         return (self.node,) if self.to == NO_NODE else (self.node, self.to)
 
+    def stopped_in_absence(self) -> "Placed":
+        """Return the row of a VM that is stopped while its node is lost.
+
+        The VM counts as off, so its user may change the disks. An instance that returns with its node is outdated.
+        """
+        return replace(self, on=False, generation=self.generation + 1)
+
 
 @dataclass(frozen=True, slots=True)
 class Known:

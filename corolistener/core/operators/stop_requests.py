@@ -34,6 +34,8 @@ def decide_stop(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
     """Return the row that stops the VM."""
     if _may_be_running(s, row):
         return wishes.with_wish(s, row, Goal.STOP, request.force, request.shutdown_ms)
+    if row.on and node_state_of(s, row.node) is NodeState.OFF:
+        return wishes.without_wish(row).stopped_in_absence()
     return replace(wishes.without_wish(row), on=False)
 
 

@@ -26,8 +26,7 @@ def _row_after_wish(s: RecoveryScope, row: Placed, wish: Wish, lost: set[NodeId]
     """Return the row after the wish, or None while the wish lasts."""
     name = row.vm.name
     if row.node in lost and wish.goal is Goal.STOP:
-        # The VM counts as off, so its user may change the disks. An instance that returns with its node is outdated.
-        return replace(row, on=False, generation=row.generation + 1)
+        return row.stopped_in_absence()
     if row.node in lost:
         return replace(row, on=True)
     if row.node not in s.group.present or not member_reports.has_seen_current_row(s, name, row.node):

@@ -161,7 +161,7 @@ def _why_may_have_run_elsewhere(s: VmsScope, vms: IsolatedVms) -> str:
         if row is None and generation:
             return f"the VM {uuid} is no longer in the ledger"
         if row is not None and (s.me not in row.holders or row.generation != max(generation, 1)):
-            return f"{row.vm.name} was placed anew"
+            return f"{row.vm.name} was placed anew" if row.on else f"{row.vm.name} was stopped meanwhile"
     return ""
 
 
