@@ -68,7 +68,8 @@ class HostLists:
         """
         old = self._lists.get(self._me) or HostList(self._me, "", 0, ())
         before = {each.uuid: each for each in old.vms}
-        marked = [self._with_down_mark(each, before.get(each.uuid), old.boot) for each in seen]
+        numbered = [replace(each, run=self._run_number(each, before.get(each.uuid))) for each in seen]
+        marked = [self._with_down_mark(each, before.get(each.uuid), old.boot) for each in numbered]
         marked.sort(key=lambda each: (not each.down, not each.is_active, each.name))
         new = HostList(self._me, self._boot, old.number, tuple(marked[:VMS_MOST]), len(marked[VMS_MOST:]))
         if new == old:
@@ -76,6 +77,12 @@ class HostLists:
         new = replace(new, number=old.number + 1)
         self._replace_list(new)
         return new
+
+    def _run_number(self, vm: Domain, before: Domain | None) -> int:
+        if not vm.is_active or (before is not None and before.is_active):
+            return 0 if before is None else before.run
+        known = (each.run for host in self._lists.values() for each in host.vms if each.uuid == vm.uuid)
+        return max(known, default=0) + 1
 
     def _with_down_mark(self, vm: Domain, before: Domain | None, boot_before: str) -> Domain:
         if vm.is_active or before is None:
@@ -110,11 +117,11 @@ class HostLists:
     def rows(self, hosts: Hosts, is_in_ledger: Callable[[str], bool]) -> list[UnprotectedRow]:
         """Return each VM once, sorted by name. Of several definitions of a VM, the one that runs or has run last counts."""
         lists = [self._lists[node] for node in sorted(self._lists) if node in hosts.listed]
-        found = [self._describe(vm, each, hosts) for each in lists for vm in each.vms if not is_in_ledger(vm.uuid)]
-        found.sort(key=lambda row: (not _is_running_now(row), not row["down"], row["state"] == "off", not row["current"]))
+        found = [(vm.run, self._describe(vm, each, hosts)) for each in lists for vm in each.vms if not is_in_ledger(vm.uuid)]
+        found.sort(key=lambda each: _precedence(*each))
         rows = []
         seen = set()
-        for row in found:
+        for _, row in found:
             if row["uuid"] not in seen or _is_running_now(row):
                 rows.append(row)
             seen.add(row["uuid"])
@@ -145,6 +152,10 @@ def _possible_dismissals(found: HostList) -> Iterator[Dismissal]:
     for vm in found.vms:
         if vm.down or vm.is_active:
             yield Dismissal(vm.uuid, vm.down_in or found.boot)
+
+
+def _precedence(run: int, row: UnprotectedRow) -> tuple[int, ...]:
+    return not _is_running_now(row), -run, not row["down"], row["state"] == "off", not row["current"]
 
 
 def _is_running_now(row: UnprotectedRow) -> bool:

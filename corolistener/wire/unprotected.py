@@ -23,6 +23,7 @@ class Domain(msgspec.Struct, frozen=True, omit_defaults=True):
     - `why`: why the cluster does not adopt the VM when it runs, or ''.
     - `down`: WITH_HOST or CRASH, if the VM has ended so and has not run since.
     - `down_in`: the boot of the host in which that happened.
+    - `run`: numbers the VM's starts and arrivals on all hosts. The definition with the highest number has run last.
     """
 
     name: str
@@ -32,6 +33,7 @@ class Domain(msgspec.Struct, frozen=True, omit_defaults=True):
     why: str = ""
     down: str = ""
     down_in: str = ""
+    run: int = 0
 
     @property
     def is_active(self) -> bool:

@@ -39,6 +39,16 @@ def test_a_vm_is_down_from_the_loss_of_its_host_until_it_runs():
     assert shown(n2) == [(1, "off", "")]
 
 
+def test_of_two_stopped_definitions_the_one_that_has_run_last_counts():
+    n1, n2 = pair()
+    tell(2, [n2.update_own_list([RUNS])], n1, {1, 2})
+    tell(1, [n1.update_own_list([OFF])], n2, {1, 2})
+    tell(2, [n2.update_own_list([OFF])], n1, {1, 2})
+    assert shown(n1) == shown(n2) == [(2, "off", "")]
+    tell(1, [n1.update_own_list([RUNS]), n1.update_own_list([OFF])], n2, {1, 2})
+    assert shown(n1) == shown(n2) == [(1, "off", "")]
+
+
 def test_a_stop_while_only_the_daemon_was_away_is_no_problem():
     n1 = HostLists(1, "boot-a", pair()[0].messages())
     n1.update_own_list([OFF])
@@ -99,4 +109,4 @@ def test_a_removed_host_leaves_no_vms_to_its_successor():
 def test_a_long_list_keeps_the_vms_that_run():
     n1 = HostLists(1, "boot-a", [])
     found = n1.update_own_list([*(Domain(f"a{at}", str(at), "off") for at in range(VMS_MOST)), RUNS])
-    assert (found.vms[0], found.omitted) == (RUNS, 1)
+    assert (found.vms[0], found.omitted) == (replace(RUNS, run=1), 1)

@@ -208,4 +208,4 @@ def test_the_backup_job_restores_a_vm_with_a_tpm(rack: Cluster, package: Path, t
         assert f"{SHARED}/web.qcow2" not in shell(first)("virsh dumpxml web")
         assert "top belongs to the former disk" in typist.type("corolistener vm show web")
         assert boot_secrets(second, f"corolistener vm relocate web --to {second.name} --force") == original
-        shell(second)(f"qemu-io -r -U -c 'read -P 7 1M 64k' {SHARED}/web-restored.qcow2")
+        shell(second)(f"qemu-io -r -U -c 'read -P 7 1M 64k' {SHARED}/web-vda-restored.qcow2")
