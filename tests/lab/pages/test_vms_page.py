@@ -101,6 +101,8 @@ def test_the_life_of_a_vm() -> None:
         typist.repeat(any_size(plan))
         await_boot(n1)
         typist.play("vms", "Stop and start a VM")
+        typist.type("corolistener vm start web")
+        await_boot(n1)
         move(typist, n2)
         change_and_exclude(typist)
         made.cared_for("web")
