@@ -63,6 +63,11 @@ class Ends:
         self._pressed.discard(name)
         self._asked.pop(name, None)
 
+    def forget_finished_stop_request(self, name: VmName) -> None:
+        """Forget a stop that has found its instance gone, as after a migration. It must not explain the end of the next."""
+        if self._asked.get(name) != math.inf:
+            self._asked.pop(name, None)
+
     def on_shutdown_event(self, name: VmName, detail: int) -> None:
         """Record libvirt's SHUTDOWN event."""
         self._turned_off[name] = detail

@@ -73,3 +73,12 @@ def test_a_press_of_the_button_explains_no_destroy(ends):
     ends.set_power_button_pressed(WEB, True)
     ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
     assert ends.pop_stopped_by_user(WEB) is True
+
+
+def test_our_stop_of_an_instance_that_has_migrated_away_does_not_explain_the_end_of_the_next(ends):
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_MIGRATED)
+    ends.record_own_stop_request(WEB)
+    ends.record_own_stop_request(WEB, STOPPED_S)
+    ends.forget_finished_stop_request(WEB)
+    ends.on_stopped_event(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
+    assert ends.pop_stopped_by_user(WEB)

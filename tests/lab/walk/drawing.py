@@ -36,8 +36,8 @@ NEXT_STATES = {
 PREFIXES = {"snap": "s", "overlay": "x", "copy": "c", "attach": "d", "plug": "p", "edit": "t", "clone": "k", "rename": "r"}
 NEW_IMAGES = {"overlay", "copy", "commit", "revert"}
 """A definition that is read before such a step, and written back after it, names the old image on plain libvirt too."""
-SCOPED = {"attach", "detach"}
-"""These get `--live` only if the VM runs. Beside a start, that choice may be outdated."""
+SCOPED = {"attach", "detach", "rename"}
+"""What these do depends on whether the VM runs. Beside a start, that may have changed."""
 ONCE = {"clone", "delete", "redefine"}
 HOST_EVENTS = {"": 55, "drain": 10, "libvirtd": 12, "daemon": 12, "halt": 6, "power": 5}
 VMS_MOST = 4

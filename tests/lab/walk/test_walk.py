@@ -21,3 +21,9 @@ def test_the_judge_notices_what_no_step_explains():
         walk.model.vms["b"].counts = walk.model.vms["b"].counts._replace(starts=0)
         walk.play("c: suspend")
     assert [each.split(": ")[2] for each in walk.findings] == ["a", "b"]
+
+
+def test_a_destroy_just_after_a_migration_and_its_return_is_no_crash():
+    with walking(2) as walk:
+        walk.play("a: migrate n2; migrate n1; destroy | c: migrate n2; vmigrate n1+p; destroy")
+    assert not walk.findings
