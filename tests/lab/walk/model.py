@@ -108,6 +108,8 @@ def _apply_step(allowed, step, beside):
             allowed[name] = before | values
     if step.verb == "suspend" and verbs_beside & MOVES:  # libvirt resumes the guest at the end of a migration
         allowed["state"].add("running")
+    if step.verb == "resume" and verbs_beside & MOVES:  # the label for the target may have recorded the pause just before
+        allowed["state"].add("paused")
     if step.verb == "redefine" and beside:
         for name in allowed:
             if name.startswith(SNAPSHOT):
