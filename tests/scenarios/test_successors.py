@@ -1,8 +1,7 @@
 """The ledger's rows about a removed node do not reach a new node with its id.
 
 After a removal by `config push`, the maintenance, the drills' results and the id are kept for the node's return, and no fence
-agent is edited. While a VM is placed on a removed node, a new node can take its place with all of these,
-so its drills need repeating.
+agent is edited.
 """
 
 import pytest
@@ -16,7 +15,7 @@ from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.databases import Databases
 
 
-def test_maintenance_and_drills_end_with_a_node_on_which_a_stopped_vm_stays():
+def test_maintenance_and_drills_end_with_a_node_that_has_a_stopped_vm():
     teller = Teller()
     teller.play(["nodes 3", "vms watchdog=10s", "boot", "advance 5s", "vm create a on n3", "advance 3s"])
     teller.play(["order n1 stop a", "advance 5s", "order n1 maintenance n3"])
@@ -28,7 +27,7 @@ def test_maintenance_and_drills_end_with_a_node_on_which_a_stopped_vm_stays():
 
     teller.play(["remove n1 n3", "advance 5s"])
     ledger = teller.vm_world.newest()
-    assert ledger.placements["a"].node == 3
+    assert ledger.placements["a"].node != 3
     assert not ledger.maintenance
     assert not drill_results.last_results(ledger)
 
@@ -50,15 +49,15 @@ def test_a_vm_that_waits_for_a_removed_node_does_not_keep_its_successor_out() ->
     teller.play(["nodes 2 device=1", "vms watchdog=10s boots=never", "boot", "advance 15s", "vm create a on n2 nodes=n2"])
     teller.play(["advance 3s", "kill n2", "advance 60s", "remove n1 n2", "advance 15s"])
     teller.play(["add n1 10.0.0.9", "advance 5s"])
-    assert listed(teller) == [1, 2]
+    assert listed(teller) == [1, 3], "the VM's rule names the id 2"
 
 
-def test_a_refusal_names_the_removed_node_that_still_has_a_vote():
+def test_a_removed_node_for_which_a_vm_waits_has_no_vote():
     teller = Teller()
     teller.play(["nodes 4", "vms watchdog=10s boots=never", "boot", "advance 5s", "vm create a on n4 nodes=n4", "advance 3s"])
     for node in ("n2", "n4"):
         teller.play([f"kill {node}", "advance 30s", f"remove n1 {node}", "advance 15s"])
-    assert "node add --id 4" in "".join(teller.play(["add n1 10.0.0.9", "advance 5s"]))
+    assert "answers at last: ok version=4 votes=2 needed=2" in "".join(teller.play(["add n1 10.0.0.9", "advance 5s"]))
 
 
 @pytest.mark.parametrize("stopped_vm", [[], ["vm create a on n3", "advance 3s", "order n1 stop a", "advance 5s"]])
