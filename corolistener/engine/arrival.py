@@ -121,7 +121,7 @@ class Arrival:
         job = incoming.job
         assert row is not None
         if why := incoming.why_refused():
-            return f"{why}; `{commands.vm_command('migrate --to NODE', row.vm.name)}` moves it"
+            return f"{why}; {commands.advice_to_migrate(row.vm.name)}"
         if job is None or incoming.why_must_wait():
             return f"{incoming.why_must_wait()}; try again"
         if why := (yield AskMaster(MoveRequest(incoming.name, self._me, job=job.id))):

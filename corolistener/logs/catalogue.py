@@ -1147,13 +1147,6 @@ CATALOGUE: dict[str, Entry] = {
         "Discard what the job has written, and repeat it when the VM runs again.",
         fields=("vm", "job", "reason"),
     ),
-    "vm-memory-dump": Entry(
-        WARNING,
-        "A migration has failed in its final pause. QEMU can resume the VM only after a dump, so this node has begun one to "
-        "/dev/null. The VM stays paused until the dump ends, which can take minutes with much memory.",
-        "Wait. Do not abort the job or restart libvirtd, because QEMU would crash.",
-        fields=("vm",),
-    ),
     "vm-process-ended": Entry(
         WARNING,
         "libvirt lost track of a VM running on this node. The VM's process was terminated, and the VM is restarted.",

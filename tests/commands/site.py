@@ -224,7 +224,7 @@ class Site:
         if not guest.booted_at or self.vms.nodes[guest.host].hypervisor.is_isolated(VM):
             return False
         if verb == "resume" and self.record.named("answer-lost"):
-            return False  # the latch
+            return False  # it would run beside the target's instance
         if verb == "suspend" and instance.emigrates:
             return False  # libvirt counts that pause as the migration's
         if verb == "resume":

@@ -1,4 +1,4 @@
-"""A migration out of the cluster meets a move, a start by hand or the latch (safety rule 55)."""
+"""A migration out of the cluster meets a move or a start by hand (safety rule 55)."""
 
 import pytest
 
@@ -39,20 +39,6 @@ def test_a_move_does_not_take_the_job_for_its_own(ms):
     teller = told("order n1 move a n3", f"advance {ms}ms", "outside a n2 begins", "advance 50ms")
     teller.play(["outside a n2 ends", "advance 30s"])
     assert has_left(row(teller))
-
-
-def test_the_latch_is_closed_until_the_migration_fails():
-    teller = told("outside a n2 begins", "advance 1s")
-    instance = teller.vm_world.nodes[2].hypervisor.instances["a"]
-    assert instance.latched
-    teller.play(["outside a n2 fails", "advance 1s"])
-    assert not instance.latched
-
-
-def test_a_migration_that_the_latch_does_not_guard_is_aborted():
-    teller = told("hang n2 vm-latch-fails", "outside a n2 begins", "advance 1s", "outside a n2 completes", "advance 1s")
-    assert list(teller.vm_world.executions.now["a"]) == [2]
-    assert mark_of(row(teller).vm) is None
 
 
 @pytest.mark.parametrize("trouble", [("disarm n1 work", "advance 5s", "cut n2"), ("panic n1 doubt",), ("settle",)])
@@ -117,7 +103,7 @@ def test_a_source_that_has_handed_over_unseen_is_not_resumed(before: tuple[str, 
 
 def after_a_move_without_its_last_answer() -> Teller:
     """The source has yet to resume the VM."""
-    teller = told("hang n2 vm-migrate-both", "hang n2 vm-resume-fails", "order n1 move a n3", "advance 500ms")
+    teller = told("hang n2 vm-migrate-halves", "hang n2 vm-resume-fails", "order n1 move a n3", "advance 500ms")
     teller.play(["sigstop n3", "advance 2s", "sigcont n3", "advance 6s"])
     assert not row(teller).to
     return teller

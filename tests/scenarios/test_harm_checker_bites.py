@@ -64,7 +64,7 @@ CASES = {
         "node 2 loses its power .the watchdog bites",
     ),
     "the source of a user's migration gives way at once": Case(
-        "nodes 3; vms progress",
+        "nodes 3; vms progress locks",
         "fault user-migrates n3 a; advance 5s",
         (user_moves, "decide_source_target", lambda instance, target, now: Target.DESTROY if instance.move.consent else target),
         "node 2 destroys a",

@@ -40,7 +40,7 @@ NEVER_TRUE = re.compile(
     r"if it runs there|only on its new host|once enough daemons work|once n\d is back|target has not run it|undefine the VM"
     r"|after a proof,"
 )
-"""No simulated VM runs outside the cluster, and the latch forbids that resume. The operator brings no host or daemon back, and
+"""No simulated VM runs outside the cluster, or is resumed after a lost answer. The operator brings no host or daemon back, and
 deletes no VM. A command that needs a proof is judged in the cases that have one."""
 LATER = re.compile(r"(ask|try) again|repeat the command when")
 REPAIRS = re.compile(r"\b(bring|repair|mend|start (corolistener|n\d|the (other|absent) nodes))\b")

@@ -9,7 +9,6 @@ from corolistener.core.mirrors import knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
-from corolistener.core.model.migration import moves
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol import commands
@@ -146,7 +145,7 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
         return True
     report = knowledge.copy_report(s, row, node)
     if report is None:
-        return _may_receive_guest(s, row, node)
+        return False
     return report.primary and report.state.good and not _is_left_behind(s, row, node, report)
 
 
@@ -156,12 +155,6 @@ def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyRepo
     if successor is None or node in knowledge.hosts_allowed_primary(s, row):
         return False
     return successor.used and successor.state.primary and not report.used
-
-
-def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
-    """Return whether a user's migration could let the guest run on a host that has not reported (safety rule 53)."""
-    user = knowledge.vm_using_mirror(s, row)
-    return user is not None and user.to == node and bool(moves.user_job_of(user)) and s.replica.ledger.proof_about(node) is None
 
 
 def _row_in_next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:

@@ -6,12 +6,18 @@ from collections.abc import Mapping
 
 MISSING_DISK = re.compile("Cannot access (storage|backing) file.*No such file|Storage (volume|pool) not found")
 """Matches libvirt's errors for a start whose definition names a disk that does not exist."""
+MIGRATE_BUTTON = "Migrate on Cockpit's page Cluster"
 
 
 def vm_command(words: str, name: str) -> str:
     """Return `corolistener vm WORDS NAME`, quoted for a shell. `words`: the verb and its options. The options come before the
     name, because a name that starts with a dash needs `--`, and options are not allowed after `--`."""
     return f"corolistener vm {words} {'-- ' if name.startswith('-') else ''}{shlex.quote(name)}"
+
+
+def advice_to_migrate(name: str) -> str:
+    """Return how the cluster moves a VM whose migration through libvirt is refused."""
+    return f"use `{vm_command('migrate --to NODE', name)}`, or {MIGRATE_BUTTON}"
 
 
 def vm_events_command(name: str) -> str:

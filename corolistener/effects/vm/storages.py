@@ -20,6 +20,8 @@ NAMED = ("rbd", "iscsi", "volume")
 LVMLOCKD = "/run/lvm/lvmlockd.socket"
 LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
 """The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
+LOCKING_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "ceph", "ext4", "xfs", "btrfs", "tmpfs", "overlay"})
+"""Those whose locks hold for everybody who has the file. Only nodes on one kernel can share a local one."""
 LEASE_MS, WATCH_MS = 90_000, 30_000
 """The default lease of Linux's NFS server, and Ceph's default osd_client_watch_timeout."""
 
@@ -120,6 +122,14 @@ def exclusively_written_images(text: bytes, pools: Mapping[str, str]) -> list[st
         elif path := source.get("file") or source.get("dev"):
             found.append(path)
     return found
+
+
+def is_known_to_lock(path: str) -> bool:
+    """Return whether QEMU's lock on this image certainly keeps another node's QEMU out. Only local files are read."""
+    if not path.startswith("/") or is_device_path(resolve_local_links(path)):
+        return False
+    mount = mount_of(path)
+    return mount.kind in LOCKING_FILE_SYSTEMS and LOCAL_LOCKS.isdisjoint(mount.options)
 
 
 def storages_without_locks(

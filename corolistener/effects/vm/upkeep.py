@@ -24,6 +24,7 @@ from corolistener.effects.vm.connections import (
     wrap_errors_as_fault,
 )
 from corolistener.effects.vm.domain_xml import definition_checksum, extract_rules_element
+from corolistener.effects.vm.drivers import latch_0_8
 from corolistener.effects.vm.inspection import Inspection, Rules, find_domain, inspect_vm
 from corolistener.errors import EffectError
 from corolistener.host.threads import await_shielded
@@ -72,6 +73,8 @@ class Upkeep:
         if inspected.mistakes and (was is None or was.mistakes != inspected.mistakes):
             self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(inspected.mistakes)})
         self._fix_autostart_label_and_clock(lines, inspected)
+        if lines is not None and _runs_without_job(inspected) and not _runs_without_job(was) and latch_0_8.may_be_in(name):
+            self._spawn(_call_ignoring_failure(lines, inspected, latch_0_8.remove))
 
     def _fix_autostart_label_and_clock(self, lines: Lines | None, inspected: Inspection) -> None:
         name = inspected.name
@@ -181,10 +184,16 @@ class Upkeep:
             self._discarding.discard(name)
 
 
+def _runs_without_job(inspected: Inspection | None) -> bool:
+    if inspected is None or inspected.observed is None:
+        return False
+    return inspected.observed.state is VmState.RUNNING and not inspected.job
+
+
 def _should_unlabel_definition(inspected: Inspection) -> bool:
     """Return whether the definition has an instance's label, and it can be removed now. A definition gets a label from a
     backup's XML, or from `virsh migrate --persistent`. Each start would carry it."""
-    idle = inspected.observed is None or (inspected.observed.state is VmState.RUNNING and not inspected.job)
+    idle = inspected.observed is None or _runs_without_job(inspected)
     return idle and inspected.defined and inspected.parsed is not None and bool(inspected.parsed.written.generation)
 
 

@@ -127,8 +127,8 @@ def test_a_vm_whose_memory_is_saved_is_off_and_is_not_started_without_it() -> No
 def test_a_vm_that_must_stay_has_one_reason_everywhere(report: Report, told: str, planned: tuple[str, ...]) -> None:
     """Plans, move requests and drains agree on why a VM cannot move. Plans omit hypervisor jobs, because these finish soon."""
     s = line(HOME, source=has(report))
-    unlatched = replace(s.config.vms.migration, latched=False)  # with a latch, a paused VM migrates
-    s.config = replace(s.config, vms=replace(s.config.vms, migration=unlatched))
+    xen = replace(s.config.vms.migration, moves_paused=False)
+    s.config = replace(s.config, vms=replace(s.config.vms, migration=xen))
     found = [why.subject for each in inputs.plan_for_loss_or_drain(s, [SOURCE], drained=True).owed for why in each.refusals]
     assert [why.startswith(wanted) for why, wanted in zip(found, planned, strict=True)] == [True] * len(planned)
     _, answer = asked(s, MoveRequest(A.name, NodeId(0), live=True))

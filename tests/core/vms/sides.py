@@ -15,9 +15,9 @@ from corolistener.core.model.reports import Inventory, OutgoingJob, Pause, Repor
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import LatchVm, Note, SteerMigration
+from corolistener.core.protocol.actions import Note, SteerMigration
 from corolistener.core.protocol.events import InstanceChanged, Listed, ObservedInstance, Outcome, Result
-from corolistener.core.vms import arrivals, inventory, latches, operations, reconciler, start_check
+from corolistener.core.vms import arrivals, inventory, operations, reconciler, start_check
 from corolistener.core.vms.transfers import watch
 
 SOURCE = 2
@@ -124,8 +124,7 @@ class Side:
 
     def finishes(self, action, outcome=DONE):
         assert action is not None
-        on_finished = latches.on_latch_finished if isinstance(action, LatchVm) else operations.on_operation_finished
-        on_finished(self.state, action.ticket, outcome, self.now)
+        operations.on_operation_finished(self.state, action.ticket, outcome, self.now)
 
     def refusal(self, **more):
         """Return the answer to libvirt's hook."""

@@ -8,12 +8,10 @@ from corolistener.core.model.migration.belongings import with_copy
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.actions import ResumeVm, StopVm, SuspendVm
-from corolistener.core.protocol.events import LOCKED_OUT, ArrivalEnded, HypervisorLost, Listed, Outcome, Result
+from corolistener.core.protocol.events import ArrivalEnded, HypervisorLost, Listed
 from corolistener.core.vms.failures import LATE_REPORT_MS
 
 from .sides import BY_USER, FAILED, GENERATION, HOME, MOVING, RUNNING, SOURCE, SUSPENDED, TARGET, A, Side, observed, report
-
-LOCKED = Outcome(Result.FAILED, "it is locked", facts=(LOCKED_OUT,))
 
 
 def expecting(row=MOVING):
@@ -37,6 +35,12 @@ def arrived(row=MOVING):
     return side
 
 
+def handed_over():
+    side = arrived()
+    side.hears(migrated=("a",))
+    return side
+
+
 def vouches(side, row=MOVING):
     """Return whether the target answers the master's question with "never ran"."""
     side.records(replace(row, asked=True))
@@ -46,8 +50,11 @@ def vouches(side, row=MOVING):
 # -- the resume
 
 
-def test_a_watched_arrival_is_resumed_at_once():
-    assert arrived().does(ResumeVm)
+def test_an_arrival_waits_for_the_success_of_its_source():
+    side = arrived()
+    assert not side.does(ResumeVm)
+    side.hears(report(SUSPENDED, pause="busy"), migrated=("a",))
+    assert side.does(ResumeVm)
 
 
 def stall(side):
@@ -58,34 +65,6 @@ def stall_for_a_while(side):
     stall(side)
     side.acts()
     side.wait(0)
-
-
-def lose_the_lease_for_a_while(side):
-    side.state.instances.unadmitted = True
-    side.sees(SUSPENDED, Pause.BUSY)
-    side.state.instances.unadmitted = False
-
-
-def be_quarantined_for_a_while(side):
-    side.state.standing.asks_quarantine = True
-    side.finishes(side.does(SuspendVm), FAILED)
-    side.state.standing.asks_quarantine = False
-    side.acts()
-
-
-def reconnect(side):
-    side.takes(HypervisorLost())
-    side.takes(Listed((observed(SUSPENDED, Pause.BUSY),)))
-
-
-@pytest.mark.parametrize("gap", [stall_for_a_while, lose_the_lease_for_a_while, be_quarantined_for_a_while, reconnect])
-def test_an_unwatched_arrival_waits_for_the_success_of_its_source(gap):
-    side = receiving()
-    gap(side)
-    side.sees(SUSPENDED, Pause.CALL)
-    assert not side.does(ResumeVm)
-    side.hears(migrated=("a",))
-    assert side.does(ResumeVm)
 
 
 def test_the_success_of_an_earlier_move_does_not_count():
@@ -103,7 +82,7 @@ def test_a_success_does_not_count_while_later_reports_may_be_unread():
 
 
 def fail(side):
-    side.hears(report(RUNNING, stuck="it has failed"))
+    side.hears(report(RUNNING, stuck="it has failed"), migrated=side.state.group.peers[SOURCE].inventory.migrated)
 
 
 def fail_while_frozen(side):
@@ -112,7 +91,7 @@ def fail_while_frozen(side):
 
 
 def start_by_hand(side):
-    side.hears(report(RUNNING, generation=0))
+    side.hears(report(RUNNING, generation=0), migrated=("a",))
 
 
 def lose_the_source(side):
@@ -150,8 +129,9 @@ def make_it_cold(side):
     ],
 )
 def test_memory_that_may_be_stale_is_not_resumed(doubt):
-    side = arrived()
+    side = handed_over()
     doubt(side)
+    side.hears(*side.state.group.peers[SOURCE].inventory.instances, migrated=("a",))
     assert not side.does(ResumeVm)
 
 
@@ -185,7 +165,7 @@ def test_that_time_is_not_used_up_by_an_earlier_instance():
 
 
 def test_an_instance_whose_resume_is_in_flight_is_not_destroyed():
-    side = arrived()
+    side = handed_over()
     assert side.does(ResumeVm)
     fail(side)
     assert not side.does(StopVm)
@@ -193,7 +173,7 @@ def test_an_instance_whose_resume_is_in_flight_is_not_destroyed():
 
 def test_nor_is_it_by_a_restart_here_if_the_guest_may_write_its_state():
     """Only the outcome shows whether the files here are newer than the copy."""
-    side = arrived()
+    side = handed_over()
     resume = side.does(ResumeVm)
     side.records(replace(HOME, vm=with_copy(A, Copy("sha", SOURCE)), node=TARGET, generation=GENERATION + 1))
     assert not side.does(StopVm)
@@ -241,34 +221,20 @@ def test_the_target_vouches_only_when_it_is_asked():
     assert vouches(side)
 
 
-@pytest.mark.parametrize(("outcome", "never_ran"), [(FAILED, False), (LOCKED, True)], ids=["failed", "locked"])
-def test_a_resume_counts_as_a_run_unless_a_lock_has_prevented_it(outcome, never_ran):
-    side = arrived()
-    side.finishes(side.does(ResumeVm), outcome)
-    side.sees_end()
-    assert vouches(side) is never_ran
-
-
-def test_a_lock_does_not_take_back_an_earlier_resume():
-    side = arrived()
+def test_a_failed_resume_counts_as_a_run():
+    side = handed_over()
     side.finishes(side.does(ResumeVm), FAILED)
-    side.sees(SUSPENDED, Pause.CALL)
-    side.wait(60_000)
-    side.finishes(side.does(ResumeVm), LOCKED)
+    side.sees_end()
     assert not vouches(side)
 
 
 @pytest.mark.parametrize("gap", ["run", "hypervisor-lost"])
-@pytest.mark.parametrize("resuming", [False, True])
-def test_nor_a_run_that_this_daemon_has_not_caused(resuming, gap):
+def test_so_does_a_run_that_this_daemon_has_not_caused(gap):
     side = arrived()
-    resume = side.does(ResumeVm) if resuming else None
     if gap == "run":
         side.sees(RUNNING)
     else:
         side.takes(HypervisorLost())
-    if resuming:
-        side.finishes(resume, LOCKED)
     assert not vouches(side)
 
 
@@ -279,14 +245,10 @@ def test_a_change_of_the_row_does_not_forget_a_run():
     assert not vouches(side)
 
 
-@pytest.mark.parametrize("resuming", [False, True])
-def test_what_was_known_about_one_move_says_nothing_about_the_next(resuming):
+def test_what_was_known_about_one_move_says_nothing_about_the_next():
     side = arrived()
-    resume = side.does(ResumeVm) if resuming else None
     side.records(HOME)
     side.records(MOVING)
-    if resuming:
-        side.finishes(resume, LOCKED)
     assert not vouches(side)
 
 
@@ -315,7 +277,7 @@ def test_an_instance_that_a_list_shows_may_run_in_a_users_move():
 
 
 def test_libvirts_events_do_not_take_back_a_resume_of_our_own():
-    side = arrived()
+    side = handed_over()
     assert side.does(ResumeVm)
     side.takes(ArrivalEnded("a", ran=False))
     assert not vouches(side)

@@ -6,8 +6,8 @@ import pytest
 
 from corolistener.core.model.migration.outside import Mark, mark_of, with_mark
 from corolistener.core.model.reports import UNKNOWN_JOB, OutgoingJob, Pause
-from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm, StopVm
-from corolistener.core.protocol.events import TOO_LATE, HypervisorLost, Listed, MigratedAway
+from corolistener.core.protocol.actions import MigrateVm, ResumeVm, StopVm
+from corolistener.core.protocol.events import HypervisorLost, Listed, MigratedAway
 from corolistener.core.vms import emigration
 from corolistener.core.vms.emigration import COMMIT_MS
 from corolistener.core.vms.transfers import watch
@@ -46,13 +46,6 @@ def sending():
     side = source()
     send(side)
     return side
-
-
-@pytest.mark.parametrize(("facts", "aborts"), [((), True), ((TOO_LATE,), False)])
-def test_a_migration_that_overtakes_its_latch_is_not_aborted(facts, aborts):
-    side = sending()
-    side.finishes(side.does(LatchVm), replace(FAILED, facts=facts))
-    assert side.aborts() is aborts
 
 
 # -- the commit of the mark
@@ -210,11 +203,12 @@ def test_a_job_that_outlasts_its_move_is_no_emigration():
     assert mark(side) is None
 
 
-def test_the_latch_of_an_earlier_move_hides_no_new_job():
+def test_an_earlier_move_hides_no_new_job():
     side = source()
     side.records(MOVING)
     side.finishes(side.does(MigrateVm), FAILED)
-    side.finishes(side.does(LatchVm), FAILED)
+    side.sees(SUSPENDED, sent=True, transfers=True)
+    side.acts()
     side.records(HOME)
     side.acts()
     send(side)

@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import OutgoingJob, Pause
 from corolistener.core.model.rows import Panic, ProofKind, Proven, Rows
-from corolistener.core.protocol.actions import LatchVm, MarkVm, MigrateVm, ResumeVm, StopVm, SuspendVm
+from corolistener.core.protocol.actions import MarkVm, MigrateVm, ResumeVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import TPM_KEPT, DefinitionSeen, Outcome, Result
 from corolistener.core.vms import reconciler, start_check
 from corolistener.core.vms.departure import EMPTYING_MS
@@ -53,7 +53,6 @@ def consenting():
     side = source()
     side.sees(RUNNING, job=JOB)
     side.records(BY_USER)
-    side.finishes(side.does(LatchVm))
     side.acts()
     return side
 
@@ -73,7 +72,6 @@ def test_the_source_makes_one_attempt():
     side, migration = migrating()
     assert migration.paused
     side.finishes(migration, FAILED)
-    side.finishes(side.does(LatchVm))
     assert not side.does(MigrateVm)
 
 
@@ -150,7 +148,7 @@ def test_a_guest_that_was_started_paused_can_migrate():
     assert not side.inventory.instances[0].immovable
 
 
-def test_no_label_keeps_the_latch_waiting_behind_a_job():
+def test_no_label_waits_behind_a_job():
     side = source()
     side.sees(RUNNING, Pause.USER, job=JOB)
     assert not side.does(MarkVm)
@@ -257,7 +255,8 @@ def test_the_consent_waits_for_what_the_target_must_prepare(monkeypatch):
     side = source()
     side.sees(RUNNING, job=JOB)
     side.records(BY_USER)
-    assert not side.does(LatchVm)
+    side.acts()
+    assert not side.inventory.instances[0].consent
 
 
 def test_our_own_job_is_not_offered_as_a_users():
@@ -294,7 +293,7 @@ def test_a_panic_does_not_keep_an_arrival_paused():
     ids=["ours", "another-job", "ours-has-failed", "a-users"],
 )
 def test_a_users_migration_does_not_pass_as_the_clusters(row, source_says, is_users):
-    """It would run at its arrival, without the consent and the latch of its source."""
+    """It would run at its arrival, without the consent of its source."""
     side = Side(TARGET, row=row)
     side.hears(report(RUNNING, **source_says))
     assert side.core.incoming_migration("a", A.uuid, GENERATION).is_user_migration() is is_users

@@ -14,7 +14,7 @@ from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.engine import arrival
 from corolistener.sim.runs.script import Teller
 
-BEGIN = ("nodes 3", "vms progress", "boot", "settle", "vm create a on n2", "settle")
+BEGIN = ("nodes 3", "vms progress locks", "boot", "settle", "vm create a on n2", "settle")
 
 
 class HalfWay:
@@ -109,16 +109,6 @@ def test_a_pause_after_an_unseen_run_is_its_users(move):
     move.state.instances.young_until = 0
     move.daemon.take(InstanceChanged("a", replace(move.incoming().creation_event().instance, pause=Pause.CALL)))
     assert move.state.instances.vms["a"].paused_by_user
-
-
-def test_no_consent_is_given_to_a_job_that_has_ended():
-    teller = Teller()
-    teller.play([*BEGIN, "fault user-migrates n3 a"])
-    hypervisor = teller.w.vm_world.nodes[2].hypervisor
-    teller.play(["advance 1ms"])
-    hypervisor.outgoing_migration_job("a").users = "a job that the source has not seen"
-    teller.play(["advance 500ms"])
-    assert not teller.w.daemons[2].pump.core.state.instances.vms["a"].move.consent
 
 
 def test_nothing_arrives_while_its_leftovers_are_removed(move):

@@ -258,7 +258,7 @@ def test_the_core_learns_what_the_storages_guard(daemon):
 def test_the_core_learns_what_the_hypervisor_can_do(daemon, monkeypatch, uri, can):
     monkeypatch.setattr(vm_effects.VmEffects, "_create_hypervisor_effects", lambda _: None)
     vms = daemon.start({"vms.uri": f'"{uri}"', "fencing.isolation_watchdog_ms": 10_000}).vms
-    assert (vms.migration.watched, vms.migration.latched, vms.isolation is not None) == (can, can, can)
+    assert (vms.migration.watched, vms.migration.moves_paused, vms.isolation is not None) == (can, can, can)
 
 
 def test_an_isolation_counts_both_rounds_of_a_watchdog(daemon, monkeypatch):

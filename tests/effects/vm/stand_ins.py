@@ -7,7 +7,7 @@ import libvirt
 
 from corolistener.core.protocol.actions import MigrateVm, ResumeVm, StopVm, SuspendVm
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import domain_xml, jobs, operations
+from corolistener.effects.vm import jobs, operations
 from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.drivers.qemu import Qemu
 from effects.vm.stages import UNTIL
@@ -23,8 +23,6 @@ IN_MIGRATION = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
 OFF = (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED)
 SENDS = libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT
 RECEIVES = libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_IN
-TAINT = "<taint flag='custom-monitor'/>"
-"""libvirt writes this into the status file of an instance that has ever got the latch."""
 
 
 def error_of(code, text="refused"):
@@ -36,21 +34,6 @@ def error_of(code, text="refused"):
 def write_status(reason, body="", state="paused"):
     """Write libvirt's status file of the instance. The fixture `status_files` must be in use."""
     Path(jobs.STATUS, "web.xml").write_text(f"<domstatus state='{state}' reason='{reason}' pid='7'>{body}</domstatus>")
-
-
-class Driver(Qemu):
-    """Its latch is a field of the domain."""
-
-    def set_latch(self, domain, closed, optional=False):
-        domain.before("set_latch")
-        domain.latched = closed
-        return False
-
-    def has_kept_memory(self, domain):
-        return False
-
-    def is_stuck(self, domain):
-        return False
 
 
 class Libvirt:
@@ -66,14 +49,13 @@ class Libvirt:
         self.job = job
         self.devices = devices
         self.label = ""
-        self.latched = False
         self.persistent = True
         self.version = 9_000_000
         self.meanwhile = {}
         self.sent = []
         self.lines = Lines("", print)
         self.lines.borrow_connection = lambda: contextlib.nullcontext(self)
-        self.call = operations.Call(self.lines, lambda *_: "", Driver())
+        self.call = operations.Call(self.lines, lambda *_: "", Qemu())
         constant = {"name": "web", "UUIDString": "u", "ID": 1, "lookupByName": self, "connect": self, "metadata": ""}
         for method, value in (constant | {"controlInfo": [libvirt.VIR_DOMAIN_CONTROL_OK], "undefineFlags": 0}).items():
             setattr(self, method, lambda *_, value=value: value)
@@ -89,7 +71,7 @@ class Libvirt:
     def setMetadata(self, kind, element, key, uri, flags):
         self.before("setMetadata")
         tag = element and element[1:].split()[0]
-        self.label = element.replace(tag, f"{tag} xmlns='{domain_xml.COPY}'", 1) if element else ""
+        self.label = element.replace(tag, f"{key}:{tag} xmlns:{key}='{uri}'", 1) if element else ""
 
     def getLibVersion(self):
         return self.version
@@ -108,8 +90,6 @@ class Libvirt:
 
     def resume(self):
         self.before("resume")
-        if self.latched:
-            raise error_of(libvirt.VIR_ERR_INTERNAL_ERROR, "unable to execute QEMU command 'cont': mmap failed")
         self.condition = RUNS
 
     def destroy(self):

@@ -21,7 +21,7 @@ from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.stop_causes import Ends
 
 from .stages import eventually
-from .stand_ins import MIGRATE, PAUSED, RESUME, RUNS, SENDS, STOP, SUSPEND, TAINT, Libvirt, error_of, write_status
+from .stand_ins import MIGRATE, PAUSED, RESUME, RUNS, SENDS, STOP, SUSPEND, Libvirt, error_of, write_status
 
 pytestmark = pytest.mark.usefixtures("status_files")
 
@@ -71,20 +71,19 @@ def stop(process, **circumstances):
     return -shell.wait(), outcome.facts
 
 
-@pytest.mark.parametrize("reason", ["migration", "api error"])
-def test_a_caught_source_stores_nothing_in_its_images(process, reason):
-    write_status(reason, TAINT)
-    assert stop(process) == (signal.SIGKILL, ())
-
-
 @pytest.mark.parametrize(
-    ("reason", "taint", "stranded"),
-    [("user", TAINT, False), ("api error", "", False), ("migration", TAINT, True)],
-    ids=["latched-once", "never-latched", "storage-failed"],
+    ("phase", "stranded", "expected"),
+    [
+        ("perform3_done", False, signal.SIGKILL),
+        ("confirm3", False, signal.SIGKILL),
+        ("perform3", False, signal.SIGTERM),
+        ("perform3_done", True, signal.SIGTERM),
+    ],
+    ids=["sent", "confirmed", "sending", "storage-failed"],
 )
-def test_every_other_instance_may_flush_its_writes(process, reason, taint, stranded):
-    write_status(reason, taint)
-    assert stop(process, stranded=stranded) == (signal.SIGTERM, ())
+def test_only_a_source_that_has_sent_all_stores_nothing_in_its_images(process, phase, stranded, expected):
+    write_status("migration", f"<job type='none' async='migration out' phase='{phase}'/>")
+    assert stop(process, stranded=stranded) == (expected, ())
 
 
 @pytest.mark.parametrize(("phase", "facts"), [("prepare", (NEVER_RESUMED,)), ("finish3", ()), (None, ())])
@@ -135,7 +134,7 @@ def test_a_migration_that_hangs_in_its_preparation_does_not_begin_later(monkeypa
     node = Node(Libvirt())
 
     async def story():
-        migration = await node.hang(MIGRATE, "set_latch")
+        migration = await node.hang(MIGRATE, "setMetadata")
         end = asyncio.create_task(node.perform(ending))
         await asyncio.sleep(0)
         node.answered.set()

@@ -5,20 +5,23 @@ import contextlib
 import libvirt
 import pytest
 
-from corolistener.core.model.reports import Pause
 from corolistener.effects.vm import jobs
-from corolistener.effects.vm.drivers.qemu import Standing
 from corolistener.effects.vm.inspection import Rules, inspect_domain
+from corolistener.effects.vm.reports import hand_over
+from corolistener.effects.vm.reports.hand_over import wait_for_hand_over
 from corolistener.effects.vm.reports.sights import has_new_disks_or_migration
 from corolistener.effects.vm.settings import VmSettings
+from corolistener.effects.vm.storages import is_known_to_lock
+from corolistener.host import storage_probe
 from corolistener.host.hypervisor import domain_log
 
-from .stand_ins import IN_MIGRATION, TAINT, write_status
+from .stand_ins import write_status
 from .test_jobs import OURS
 
 pytestmark = pytest.mark.usefixtures("status_files")
 RULES = Rules(VmSettings(), 1, {})
 XML = "<domain type='test'><name>web</name><memory>1024</memory><os><type>hvm</type></os></domain>"
+DISK = "<devices><disk><source file='/web.img'/><target dev='vda'/></disk></devices></domain>"
 
 
 def job(flags=libvirt.VIR_MIGRATE_LIVE, started=7, phase="begin3"):
@@ -36,7 +39,7 @@ def log(monkeypatch):
 @pytest.fixture
 def inspect(log):
     with contextlib.closing(libvirt.open("test:///default")) as connection:
-        domain = connection.createXML(XML)
+        domain = connection.createXML(XML.replace("</domain>", DISK))
         yield lambda rules=RULES: inspect_domain(domain, rules, "web")
         domain.destroy()
 
@@ -99,22 +102,58 @@ def test_the_start_of_a_transfer_is_noticed_without_an_event(inspect, phase):
     assert inspect().observed.transfers
 
 
-def test_a_new_daemon_finds_the_latch_and_the_last_page(inspect, log):
+@pytest.mark.parametrize("reason", ["migration", "api error"])
+def test_a_new_daemon_finds_the_last_page(inspect, log, reason):
     log[1] = b"initiating migration"
-    write_status("migration", TAINT)
+    write_status(reason)
     observed = inspect().observed
-    assert observed.latched
+    assert observed.sent
     assert observed.transfers
 
 
+def test_the_last_page_causes_a_read(inspect):
+    write_status("migration", job(phase="perform3"))
+    sights = {"web": inspect()}
+    write_status("migration", job(phase="perform3_done"))
+    assert has_new_disks_or_migration(sights, RULES.driver, "web")
+
+
 @pytest.mark.parametrize(
-    ("kept", "running_job", "pause"),
-    [(True, "", Pause.NODE), (False, "", Pause.OTHER), (True, job(phase="perform3"), Pause.OTHER)],
-    ids=["kept", "sent", "still-sending"],
+    ("last_line", "handed_over"), [(b"shutting down, reason=migrated", True), (b"initiating migration", False)]
 )
-def test_a_pause_is_the_latchs_own_only_if_no_memory_has_left_or_can_leave(inspect, monkeypatch, kept, running_job, pause):
-    monkeypatch.setattr(RULES.driver, "read_full_state", lambda _: Standing(True, *IN_MIGRATION, 1))
-    monkeypatch.setattr(RULES.driver, "read_state_and_reason", lambda _: IN_MIGRATION)
-    monkeypatch.setattr(RULES.driver, "has_kept_memory", lambda _: kept)
-    write_status("migration", TAINT + running_job)
-    assert inspect().observed.pause is pause
+def test_the_confirmation_counts_only_when_libvirt_ends_the_instance(log, monkeypatch, last_line, handed_over):
+    """libvirt resumes the guest in this phase if it cannot parse the target's cookie."""
+    log[1] = last_line
+    write_status("migration", job(jobs.OWN, phase="confirm3"))
+    monkeypatch.setattr(hand_over.time, "sleep", lambda _: write_status("migration canceled", state="running"))
+    assert wait_for_hand_over("web") is handed_over
+
+
+@pytest.mark.parametrize(
+    ("disks", "refused"),
+    [
+        (["<source file='/a'/>"], False),
+        (["<source file='/a'/>", "<source dev='/dev/sr0'/><readonly/>"], False),
+        (["<source file='/a'/>", "<source dev='/dev/vg/b'/>"], True),
+        (["<source file='/a'/>", "<source protocol='iscsi' name='b/1'/>"], True),
+        (["<source protocol='rbd' name='pool/a'/>"], True),
+        (["<source file='/a'/><shareable/>"], True),
+        (["<source file='/a.iso'/><readonly/>"], True),
+    ],
+)
+def test_a_users_migration_needs_locks_on_all_its_images(inspect, monkeypatch, disks, refused):
+    devices = "".join(f"<disk>{disk}<target dev='vda'/></disk>" for disk in disks)
+    text = XML.replace("</domain>", f"<devices>{devices}</devices></domain>")
+    monkeypatch.setattr(libvirt.virDomain, "XMLDesc", lambda *_: text)
+    write_status("booted", job(libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_TLS))
+    assert ("not known to lock" in inspect().observed.job.why) is refused
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "known"),
+    [("nfs4", "rw", True), ("nfs", "rw,nolock", False), ("nfs", "local_lock=all", False), ("fuse.sshfs", "rw", False)],
+)
+def test_a_doubtful_file_system_does_not_count_as_locking(tmp_path, monkeypatch, kind, options, known):
+    (tmp_path / "mounts").write_text(f"1 0 0:1 / / rw - ext4 /dev/a rw\n2 1 0:2 / /srv rw - {kind} nas:/ {options}\n")
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
+    assert is_known_to_lock("/srv/web.qcow2") is known

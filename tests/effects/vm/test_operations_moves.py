@@ -1,13 +1,12 @@
 """A resume and a suspend on either side of a migration (safety rules 53 and 54)."""
 
 import contextlib
-from dataclasses import replace
 
 import libvirt
 import pytest
 
 from corolistener.core.protocol.actions import MarkVm
-from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, LOCKED_OUT, Result
+from corolistener.core.protocol.events import INCOMING_DESTROYED, UNRESUMABLE, Result
 from corolistener.effects.vm import operations
 from corolistener.errors import EffectError
 
@@ -23,29 +22,29 @@ def resume(host, action=RESUME):
     return ()
 
 
-@pytest.mark.parametrize(("unlatch", "facts", "condition"), [(False, (LATCHED,), IN_MIGRATION), (True, (), RUNS)])
-def test_a_resume_passes_the_latch_only_by_order(unlatch, facts, condition):
+def test_a_source_that_its_migration_has_left_paused_is_resumed():
     host = Libvirt(IN_MIGRATION)
-    host.latched = True
-    assert resume(host, replace(RESUME, unlatch=unlatch)) == facts
-    assert host.condition == condition
+    resume(host)
+    assert host.condition == RUNS
 
 
-def test_a_resume_that_is_given_up_during_the_release_runs_nothing():
-    host = Libvirt(IN_MIGRATION)
-    host.meanwhile["set_latch"] = host.call.given_up.set
-    resume(host, replace(RESUME, unlatch=True))
-    assert host.condition != RUNS
-
-
-@pytest.mark.parametrize(("why", "facts"), [('Failed to get "write" lock', (LOCKED_OUT,)), ("the connection has ended", ())])
-def test_another_error_of_a_resume_proves_neither_a_lock_nor_the_latch(why, facts):
+@pytest.mark.parametrize(
+    ("why", "is_alive", "facts"),
+    [
+        ("Resetting the Virtual Machine is required", True, (UNRESUMABLE,)),
+        ("Could not reopen qcow2 layer: Input/output error", True, ()),
+        ("Could not update bitmap directory: No space left on device", True, ()),
+        ('Failed to get "write" lock', True, ()),
+        ("client socket is closed", False, ()),
+    ],
+)
+def test_a_failed_resume_leads_to_a_boot_only_if_waiting_does_not_help(why, is_alive, facts):
     def fail():
         raise error_of(libvirt.VIR_ERR_INTERNAL_ERROR, why)
 
     host = Libvirt(PAUSED)
     host.meanwhile["resume"] = fail
-    host.isAlive = lambda: False
+    host.isAlive = lambda: is_alive
     assert resume(host) == facts
 
 
@@ -86,6 +85,6 @@ def test_a_suspend_aborts_our_migration():
     assert (host.condition, host.job) == (PAUSED, None)
 
 
-def test_no_label_keeps_the_latch_waiting_behind_a_job():
+def test_no_label_waits_behind_a_job():
     write_status("booted", "<job type='none' async='migration out'/>")
     assert operations.update_label(Libvirt().call, MarkVm(0, "web", 4)).result is Result.SUPERSEDED

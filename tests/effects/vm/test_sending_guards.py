@@ -2,13 +2,14 @@
 
 import contextlib
 from dataclasses import replace
+from pathlib import Path
 
 import libvirt
 import pytest
 
-from corolistener.core.protocol.actions import LatchVm, SteerMigration
+from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import MIGRATED_BEFORE, TPM_KEPT
-from corolistener.effects.vm import domain_xml, operations, sending
+from corolistener.effects.vm import domain_xml, jobs, operations, sending
 from corolistener.effects.vm.settings import Target
 from corolistener.errors import EffectError
 
@@ -58,21 +59,6 @@ def test_the_target_gets_the_generation_and_the_definition():
     assert libvirt.VIR_MIGRATE_PARAM_PERSIST_XML in parameters
 
 
-def test_the_latch_is_closed_before_memory_is_sent():
-    host = Libvirt()
-    latched = []
-    host.meanwhile["migrateToURI3"] = lambda: latched.append(host.latched)
-    migrate(host)
-    assert latched == [True]
-
-
-def test_a_migration_that_was_given_up_leaves_no_latch():
-    host = Libvirt()
-    host.meanwhile["setMetadata"] = host.call.given_up.set
-    migrate(host)
-    assert not host.latched
-
-
 def test_the_pause_of_a_suspend_is_not_labelled_as_its_users():
     host = Libvirt(PAUSED)
     host.meanwhile["XMLDesc"] = host.call.given_up.set
@@ -118,10 +104,25 @@ def test_an_abort_ends_only_a_migration(job, left):
     assert host.job == left
 
 
-@pytest.mark.parametrize("vouched", [True, False])
-def test_a_paused_source_that_has_sent_all_is_released_only_on_the_targets_word(vouched):
-    host = Libvirt(PAUSED)
-    host.latched = True
-    with contextlib.suppress(EffectError):
-        sending.set_latch(host.call, LatchVm(0, "web", closed=False, vouched=vouched))
-    assert host.latched is not vouched
+def test_a_migration_that_was_given_up_sends_nothing():
+    host = Libvirt()
+    operations.write_label(host, 1)
+    host.meanwhile["setMetadata"] = host.call.given_up.set
+    migrate(host)
+    assert not host.sent
+
+
+def test_a_target_with_0_8_0_is_told_to_wait():
+    host = Libvirt()
+    operations.write_label(host, 1)
+    migrate(host)
+    [(parameters, _)] = host.sent
+    assert 'unlatched="yes"' in parameters[libvirt.VIR_MIGRATE_PARAM_DEST_XML]
+
+
+def test_a_success_that_leaves_the_instance_here_is_a_failure():
+    host = Libvirt()
+    Path(jobs.STATUS, "web.pid").touch()
+    operations.write_label(host, 1)
+    with pytest.raises(EffectError, match="has kept the VM here"):
+        sending.migrate_vm(host.call, MIGRATE, TARGET)

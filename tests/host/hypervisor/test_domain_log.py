@@ -28,18 +28,18 @@ def test_the_transfer_of_an_earlier_job_does_not_count(tmp_path, started, transf
 
 
 @pytest.mark.parametrize(
-    ("reason", "taint", "log", "handed_over"),
+    ("reason", "log", "handed_over"),
     [
-        ("migration", "", BEGINS, True),
-        ("migration", "<taint flag='custom-monitor'/>", BEGINS, True),
-        ("migration", "", STARTS, False),
-        ("user", "", BEGINS, False),
+        ("migration", BEGINS, True),
+        ("api error", BEGINS, True),
+        ("migration", STARTS, False),
+        ("user", BEGINS, False),
     ],
-    ids=["unseen", "latched-before", "arriving", "paused-later"],
+    ids=["unseen", "resume-failed", "arriving", "paused-later"],
 )
-def test_a_source_whose_job_has_ended_after_the_last_page(tmp_path, reason, taint, log, handed_over):
+def test_a_source_whose_job_has_ended_after_the_last_page(tmp_path, reason, log, handed_over):
     (tmp_path / "web.log").write_text(log)
-    status = f"<domstatus state='paused' reason='{reason}' pid='7'>{taint}"
+    status = f"<domstatus state='paused' reason='{reason}' pid='7'>"
     assert domain_log.is_handed_over("web", status.encode(), str(tmp_path)) is handed_over
 
 

@@ -1,16 +1,13 @@
-"""A VM with the checkpoints of incremental backups on its mirror migrates without the latch (safety rule 54)."""
+"""A VM with the checkpoints of incremental backups on its mirror migrates (safety rule 54)."""
 
-import shlex
 import sys
 import time
-from pathlib import Path
 
 from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.relay import relaying, route_migrations_through_relay
 from lab.rack.scribe import BOOTED, FAILED, WROTE
 from lab.rack.test_snapshots import MONDAY, SNAPSHOTS, TUESDAY, WEDNESDAY, WORDS, count, count_in, prepare, step, write
 from lab.typist import Typist
-from lab.vms import last_answer
-from lab.vms.test_last_answer import URI
 
 LIMIT_S = 240
 
@@ -45,7 +42,6 @@ def back_up_changes(rack, node, day, last):
 
 def drain(rack, typist):
     n1, n2 = rack.nodes
-    assert "`virsh migrate` is refused" in n1.sh("corolistener check", check=False)
     since = time.time()
     typist.type("corolistener drain n1")
     assert_runs_on(rack, n2, since)
@@ -59,15 +55,12 @@ def drain(rack, typist):
 def lose_last_answer(rack):
     """libvirt resumes the source, so the target must not have run."""
     n1, n2 = rack.nodes
-    rack.run(n2, f"""corolistener settings set 'vms.migrate_uri="{URI}"'""")
-    rack.run(n2, "corolistener settings restart")
-    n2.write("/run/relay.py", Path(last_answer.__file__).read_text())
-    n2.sh(f"systemd-run --collect --unit relay python3 /run/relay.py {shlex.join(['true', 'sleep 5; touch /run/lost'])}")
-    rack.wait_for(lambda: n2.succeeds(f"ss -ltn | grep :{last_answer.PORT}"), "the relay listens", LIMIT_S)
+    route_migrations_through_relay(rack)
     rack.writes()
     since = time.time()
-    assert not n1.succeeds("corolistener vm migrate web --to n2")
-    assert n2.succeeds("test -e /run/lost")
+    with relaying(rack, n2, hold_s=5) as await_last_answer:
+        assert not n1.succeeds("corolistener vm migrate web --to n2")
+        await_last_answer()
     assert_runs_on(rack, n1, since)
     assert len({each.sender for each in rack.scribes["web"].reports(WROTE, since)}) == 1
     back_up_changes(rack, n1, WEDNESDAY, TUESDAY)

@@ -30,8 +30,7 @@ from lab.waiting import wait_for
 
 LUN = "/dev/shm/lun"
 LOCAL_URI = f"qemu:///system?socket={breaker.SOCKET}"
-PEER_CALLS = ("source-perform", "target-prepare", "target-finish")
-CALLS = {"cluster": PEER_CALLS, "p2p": PEER_CALLS, "virsh": ("source-begin", *PEER_CALLS, "source-confirm")}
+CALLS = ("source-perform", "target-prepare", "target-finish")
 MEMORY = ("memory-middle", "memory-end", "memory-receipt")
 FAULTS = ("reset", "stall", "source-cable", "target-cable")
 LAST_POINTS = ("memory-end", "memory-receipt", "target-finish-call", "target-finish-answer")
@@ -45,19 +44,15 @@ LIMIT_S = 180
 
 
 class Break(NamedTuple):
-    """Who migrates, the point of lab/vms/breaker, and the fault there."""
+    """The point of lab/vms/breaker, and the fault there."""
 
-    by: str
     point: str
     fault: str
 
 
-def points(by: str) -> list[str]:
-    return [*(f"{call}-{way}" for call in CALLS[by] for way in ("call", "answer")), *MEMORY]
-
-
-BREAKS = [Break(by, point, fault) for by in CALLS for point in points(by) for fault in FAULTS]
-BREAKS += [Break(by, point, "target-unfenced") for by in CALLS for point in LAST_POINTS]
+POINTS = [*(f"{call}-{way}" for call in CALLS for way in ("call", "answer")), *MEMORY]
+BREAKS = [Break(point, fault) for point in POINTS for fault in FAULTS]
+BREAKS += [Break(point, "target-unfenced") for point in LAST_POINTS]
 ROUND = math.ceil(len(BREAKS) / PER_SEED)
 """This many seeds play each break once. The next round has another order."""
 
@@ -92,7 +87,8 @@ class Run:
         relay = source if wanted.point.startswith("source") else target
         relay.path(breaker.ORDERS / wanted.point).touch()
         reached = relay.path(breaker.REACHED)
-        client = source.popen(_command(wanted.by, target), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        command = daemon_argv("vm", "migrate", "web", "--to", target.name, "--no-wait")
+        client = source.popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self._await(lambda: reached.exists() or client.poll(), "the migration reaches the point", 0.01)
         assert reached.exists(), f"the migration has failed before the point: {client.communicate()[0]}"
         if wanted.fault == "source-cable":
@@ -148,14 +144,6 @@ class Run:
             return result
 
         wait_for(holds, what, LIMIT_S, every_s)
-
-
-def _command(by: str, target: Node) -> list[str]:
-    if by == "cluster":
-        return daemon_argv("vm", "migrate", "web", "--to", target.name, "--no-wait")
-    options = ["--p2p"] if by == "p2p" else []
-    where = [URI.format(address=target.address), f"tcp://{target.address}"]
-    return ["virsh", "-c", LOCAL_URI, "migrate", "--live", *options, "web", *where]
 
 
 def _sees_rest(node: Node, host: Node) -> bool:

@@ -189,14 +189,13 @@ def test_a_move_does_not_take_a_job_with_suspend_for_its_own():
 
 
 def test_a_source_that_has_missed_the_answer_without_a_daemon_is_not_resumed():
-    """The client ends before it can tell the source the result. The instance has the taint of an earlier latch."""
+    """The client ends before it can tell the source the result."""
     with vms(dogs=True, timers=TIMERS, fencing=FENCING | {"watchdog_timeout_ms": 20_000}, disk_faults=False) as made:
         n1, n2, _ = made.on
         start(made, "web")
         wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
         other = outsider(made)
         other.popen(["python3", "-c", Path(last_answer.__file__).read_text(), "", "sleep 60"], stderr=subprocess.DEVNULL)
-        n2.hypervisor.virsh("qemu-monitor-command", "web", '{"execute": "query-status"}')
         lose_daemons(n2)
         where = [f"qemu+tcp://{other.address}:{last_answer.PORT}/system", f"tcp://{other.address}"]
         shell(n2)(f"virsh migrate --live --unsafe web {' '.join(where)} >/dev/null 2>&1 & echo $! >/tmp/client")

@@ -11,8 +11,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.stories import refused
 from lab.vm_stories import vms
-from lab.vms.test_last_answer import is_latched
-from lab.vms.test_user_migrations import FENCING, TIMERS, await_label, ends, migrate, refusal
+from lab.vms.test_user_migrations import FENCING, TIMERS, await_label, ends, refusal
 from lab.waiting import wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -66,9 +65,7 @@ def test_no_migration_begins_until_the_backup_has_ended(made):
     why = f"process {pid} (dd) holds the mirror data open"
 
     assert why in refused(n1, "vm", "migrate", "web", "--to", "n3")
-    wait_for(lambda: not is_latched(n2), "the latch is released")
-    assert why in refusal(n2, n3)
-    wait_for(lambda: not is_latched(n2), "the latch is released")
+    assert "not known to lock" in refusal(n2, n3)
     drain = n1.cli("drain", "n2", check=False, timeout=300)
     assert drain.returncode == 1
     assert why in drain.stderr
@@ -78,6 +75,5 @@ def test_no_migration_begins_until_the_backup_has_ended(made):
 
     backup.stdout.close()
     backup.wait(30)
-    migrate(n2, n3)
-    n1.cli("vm", "migrate", "web", "--to", "n2")
-    ends(made, [n2], boots=1)
+    n1.cli("vm", "migrate", "web", "--to", "n3")
+    ends(made, [n3], boots=1)

@@ -287,13 +287,13 @@ class HarmChecker(VmRule):
         if move is None:
             return False
         to = move.to
-        if node != to and not instance.sent and self.vm_world.options.latch:
+        if node != to and not instance.sent:
             return False
         at = move.at - SLACK_MS
         disturbed = any(_happened_since(each, to, at) for each in (self.failed, self.stalled, self.replaceable))
         if move.job and node == to:
             return Allowance.TARGET_DISTURBED.covers(disturbed)
-        if move.job:  # the latch lets no source run that has sent its last page
+        if move.job:
             return not instance.running and Allowance.TARGET_DISTURBED.covers(
                 disturbed or _happened_since(self.sides.lacked, to, at)
             )

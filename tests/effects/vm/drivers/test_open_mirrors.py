@@ -1,14 +1,13 @@
 """Which holders of a mirror prevent a live migration. The search is a stand-in; tests/host has the real one."""
 
-import libvirt_qemu
 import pytest
 
 from corolistener.core.model import mirrors
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.drivers import open_mirrors
+from corolistener.errors import EffectError
 from corolistener.host import device_holders
 from corolistener.host.device_holders import Holder
-from effects.vm.drivers.test_latch_guards import CLOSE, RELEASE, Guest
 
 WEB = 7400
 DB = 7401
@@ -21,6 +20,14 @@ def process(device, pid, program):
 
 
 QEMUS = [process(WEB, 10, "qemu"), process(VOLUME, 10, "qemu"), process(DB, 11, "qemu")]
+
+
+def refusal():
+    try:
+        open_mirrors.require_no_other_holder("web")
+    except EffectError as error:
+        return error.why
+    return ""
 
 
 @pytest.fixture
@@ -43,17 +50,13 @@ def looks(tmp_path, monkeypatch):
     monkeypatch.setattr(open_mirrors, "PAUSE_S", 0)
     monkeypatch.setattr(device_holders, "find_by_numbers", find)
     monkeypatch.setattr(device_holders, "device_number", lambda path: NUMBERS[path.rpartition("/")[2]])
-    monkeypatch.setattr(libvirt_qemu, "qemuMonitorCommand", Guest.monitor)
     return found
 
 
 @pytest.mark.parametrize("holder", [process(WEB, 20, "dd"), Holder(WEB, "the mount /mnt")], ids=["process", "kernel"])
-def test_a_lasting_holder_is_named_and_the_latch_can_be_released(looks, holder):
+def test_a_lasting_holder_is_named(looks, holder):
     looks.append([holder])
-    guest = Guest()
-    assert guest.refusal(CLOSE) == f"{holder.words} holds the mirror web open; end that first"
-    assert not guest.refusal(RELEASE)
-    assert not guest.nodes
+    assert refusal() == f"{holder.words} holds the mirror web open; end that first"
 
 
 @pytest.mark.parametrize(
@@ -69,4 +72,4 @@ def test_a_lasting_holder_is_named_and_the_latch_can_be_released(looks, holder):
 )
 def test_these_prevent_nothing(looks, seen):
     looks += seen
-    assert not Guest().refusal(CLOSE)
+    assert not refusal()

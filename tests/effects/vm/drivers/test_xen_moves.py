@@ -47,7 +47,3 @@ def test_a_guest_that_appears_during_the_read_does_not_count_as_off(monkeypatch)
 def test_a_busy_guest_is_read_again_because_a_failed_job_sends_no_event(monkeypatch):
     monkeypatch.setattr(xen, "list_xen_guests", lambda: [guest(paused=True)])
     assert xen.Xen().vms_changed_without_event({"busy": ("u", True), "resting": ("u", False)}) == ["busy"]
-
-
-def test_xen_never_knows_that_a_paused_source_has_kept_its_memory():
-    assert not xen.Xen().has_kept_memory(DOMAIN)

@@ -6,7 +6,7 @@ from corolistener.sim.runs.script import Teller
 def running_after(*lines: str) -> list[int]:
     """Return the nodes that run the VM, if these lines interrupt its move from n2 to n3."""
     teller = Teller()
-    teller.play(["nodes 3", "vms no-latch", "boot", "settle", "vm create a on n2", "settle"])
+    teller.play(["nodes 3", "vms xen", "boot", "settle", "vm create a on n2", "settle"])
     teller.play(["order n1 move a n3", "advance 100ms", *lines, "advance 40s"])
     return list(teller.vm_world.executions.now.get("a", ()))
 
