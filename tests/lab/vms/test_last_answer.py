@@ -24,7 +24,7 @@ def migrating(by, before="", instead=""):
     with vms(timers=TIMERS, fencing=FENCING, disk_faults=False, vms={"migrate_uri": f"{URI}?unsafe=1"}) as made:
         n1, n2, n3 = made.on
         n3.popen(["python3", "-c", Path(last_answer.__file__).read_text(), before, instead], stderr=subprocess.DEVNULL)
-        start(made, "web")
+        start(made, "web", unlocked=("file.locking=off", "") if by == "cluster" else None)
         if by == "cluster":
             n1.cli("vm", "migrate", "web", "--to", "n3", "--no-wait")
         else:

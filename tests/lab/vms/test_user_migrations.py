@@ -35,10 +35,10 @@ def site():
         yield made
 
 
-def start(made, name, transient=False):
+def start(made, name, transient=False, unlocked=None):
     n2 = made.node(2)
     made.cluster.storage.create_image(name)
-    n2.hypervisor.define(name, domain_xml(name, unlocked=("file.locking=off", "")))
+    n2.hypervisor.define(name, domain_xml(name, unlocked=unlocked))
     if transient:
         shell(n2)(f"virsh undefine {name}; virsh create /tmp/{name}.xml")
     else:
