@@ -239,8 +239,8 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
     waits = row.frozen or ended or _has_node_given_up(row, members) or ties_of(row.vm, LAST_DISKS) or _has_lost_storage(s, row)
     if not row.on or not s.quorate or waits:
         return "none"
-    unproven = not presence.is_present(s, row.node) and s.replica.ledger.proof_about(row.node) is None  # the source of a move
-    return "lost" if unproven else "starting"
+    absent = (node for node in row.holders if not presence.is_present(s, node))  # the other side of a move
+    return "lost" if any(s.replica.ledger.proof_about(node) is None for node in absent) else "starting"
 
 
 def _has_lost_storage(s: StatusScope, row: Placed) -> bool:
