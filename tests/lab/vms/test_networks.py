@@ -69,7 +69,7 @@ def test_a_network_counts_as_its_device() -> None:
         made.cluster.ip("link set gn3 up")
 
         define(n1, "<forward mode='bridge'><interface dev='eth9'/></forward>")
-        shown(n2, "web", "on n1 without network lan")
+        shown(n2, "web", "on n1 without an active network lan")
         n1.ip("link del guests")
         define(n1, "<forward mode='bridge'><interface dev='eth1'/></forward>")
         made.cluster.ip("link set gn1 down")
