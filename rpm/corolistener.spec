@@ -43,12 +43,12 @@ refuse_to_skip_a_release() {
     failed) systemctl --quiet is-active corosync.service || return 0 ;;
     esac
     case $1 in
-    0.[0-6].*) found="this host runs $1" ;;
+    0.[0-7].*) found="this host runs $1" ;;
     *)
         # The level is that of the oldest member. A daemon without an answer or a lease must not block its own repair.
         status=$(timeout 20 corolistener -l --json 2>/dev/null) || return 0
         case $status in
-        *'"level": '[1-8],*'"valid": true'*) ;;
+        *'"level": '[1-9],*'"valid": true'*) ;;
         *) return 0 ;;
         esac
         # held_back_by has the ids of the oldest members, and the later list of nodes has their names.
@@ -59,18 +59,18 @@ refuse_to_skip_a_release() {
             name=${nodes#*\"id\": "${id%%,}",*\"name\": \"}
             names=${names:+$names, }${name%%%%\"*}
         done
-        found="another member runs a release before 0.7.0${names:+ ($names)}"
+        found="another member runs a release before 0.8.0${names:+ ($names)}"
         ;;
     esac
-    echo "corolistener: not upgraded: $found, and this package works only beside 0.7.0 or later.
-To keep the VMs running, install 0.7.0 on all hosts, one after the other, also on a third machine without VMs.
+    echo "corolistener: not upgraded: $found, and this package works only beside 0.8.0 or later.
+To keep the VMs running, install 0.8.0 on all hosts, one after the other, also on a third machine without VMs.
 Then install this package.
 Or make a cold upgrade, which shuts the VMs down. First repair the daemon of a held host: step 1 would reset it.
 In xapi mode, first disable HA. Finish each step on all hosts before the next:
   1. systemctl stop corolistener corosync
   2. install this package
   3. systemctl start corosync corolistener
-If other hosts run this package already, install 0.7.0 and then this package on this host only.
+If other hosts run this package already, install 0.8.0 and then this package on this host only.
 In that case, make no cold upgrade, and do not stop the daemon: it would hang." >&2
     return 1
 }

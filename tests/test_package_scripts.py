@@ -92,7 +92,7 @@ def start_upgrade(root, kind, version, *, daemon="active", corosync="active", le
 @each_package
 @pytest.mark.parametrize(
     ("version", "refused"),
-    [("0.1.0", True), ("0.6.1~dev3100+g1234567", True), ("0.7.1~dev0", False), ("0.10.0", False), ("10.6.0", False)],
+    [("0.1.0", True), ("0.7.1~dev3100+g1234567", True), ("0.8.1~dev0", False), ("0.10.0", False), ("10.6.0", False)],
 )
 def test_a_running_member_skips_no_release(tmp_path, kind, version, refused):
     assert ("not upgraded: this host runs" in start_upgrade(tmp_path, kind, version)) == refused

@@ -55,9 +55,9 @@ def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule(
     "node-too-old",
     ERROR,
-    meaning="A node's daemon is from before 0.7.0, and [the members ignore it](../internals/rules.md#rule-57).",
-    remedy="Install 0.7.0 there, and then this release. Do not stop the old daemon: with a watchdog, it waits for the "
-    "members until systemd kills it, and the host is reset.",
+    meaning=f"A node's daemon is from before {OLDEST_RELEASE}, and [the members ignore it](../internals/rules.md#rule-57).",
+    remedy=f"Install {OLDEST_RELEASE} there, and then this release. Do not stop the old daemon: with a watchdog, it waits for "
+    "the members until systemd kills it, and the host is reset.",
     local=True,
 )
 def _node_too_old(answers: Answers, names: Names) -> Iterator[Fault]:

@@ -9,9 +9,6 @@ A message is delivered only when all its parts have arrived. A daemon that joins
 the earlier parts. So whenever a daemon may have joined, all members discard incomplete messages, and the senders resend them
 from the first part. As a result, all members receive the messages in the same order.
 
-The first release cannot read parts. Its daemon is no member, but must get whole Hellos, or it may fence a member
-(safety rule 57).
-
 Safety rule 5, heartbeats come first: No message of the core is lost, and no heartbeat waits behind long messages. Otherwise a
 healthy node would lose its lease.
 
@@ -24,7 +21,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from corolistener.core.model.levels import FIRST
 from corolistener.core.protocol.events import BadMessage, CorosyncLost, Delivered, Event, GroupChanged, RingChanged, Speaking
 from corolistener.core.protocol.messages import Heartbeat, Hello, Message
 from corolistener.errors import PeerError
@@ -43,7 +39,7 @@ path MTU of 1000 bytes. The largest payload that fits was measured as 830 bytes.
 JOIN_WAIT_MS = 500
 """Maximum ms that a long message waits for the first heartbeat, Hello or part of a daemon that has joined.
 
-That message shows whether the daemon reads parts. The wait also shapes the timing after every join, on which stories rely."""
+The wait shapes the timing after every join, on which stories rely."""
 TOLD_EVERY = 8
 """While a long message is arriving, the core gets a `Speaking` event after every TOLD_EVERY parts."""
 ASK_AGAIN_MS = 20
@@ -115,8 +111,6 @@ class Speech:
         self.on_their_way: deque[tuple[int, bool]] = deque()
         """For each frame in flight: its size in bytes with overhead, and whether it is a heartbeat."""
         self.number = 0
-        self.partless: set[NodeId] = set()
-        """The nodes whose daemon cannot read parts."""
         self.silent_joiners: dict[NodeId, Instant] = {}
         """The members that have sent nothing yet, each with the time at which it was first seen in the group."""
         self.partial: dict[tuple[NodeId, int], Parts] = {}
@@ -180,8 +174,6 @@ class Speech:
         message, data = self.waiting[0]
         if len(data) <= SHORT_MOST:
             return True
-        if self.partless and isinstance(message, Hello) and len(data) <= wire.MOST:
-            return True
         if self.silent_joiners:
             return False
         self.waiting.popleft()
@@ -224,8 +216,6 @@ class Speech:
             case Delivered(sender, message, pid):
                 if isinstance(message, Heartbeat | Hello):
                     self.silent_joiners.pop(sender, None)
-                    if message.protocol == FIRST and sender != self.me:
-                        self.partless.add(sender)
                 if self._is_own_process(sender, pid):
                     self._on_own_frame_delivered()
             case GroupChanged():
@@ -289,7 +279,6 @@ class Speech:
         if joins:  # this process was not in the group before, so its earlier messages reach no member
             self.drop_outgoing()
         for node in event.members if joins else event.joined:
-            self.partless.discard(node)
             if node != self.me:
                 self.silent_joiners[node] = now
         if event.joined:
@@ -301,7 +290,6 @@ class Speech:
         self.partial = {each: heard for each, heard in self.partial.items() if each in there}
         for node, _ in event.left:
             if node not in event.members:
-                self.partless.discard(node)
                 self.silent_joiners.pop(node, None)
 
     def _restart_long_messages(self) -> None:

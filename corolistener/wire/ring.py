@@ -68,8 +68,10 @@ TYPES: dict[int, type[messages.Message]] = {
     160: mirrors.MirrorReport,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
-HIDDEN = 200
+HIDDEN = 201
 """The type of a message that contains another type and its body (`hide`)."""
+HIDDEN_BY_PREVIOUS = 200
+"""The same type from 0.8.0."""
 PART_HEAD = MAGIC + bytes((VERSION, PART))
 CHANGES: dict[int, type[edits.Change]] = {
     1: edits.PushText,
@@ -155,36 +157,40 @@ def encode(message: messages.Message) -> bytes:
 
 
 def hide(message: messages.Message) -> bytes:
-    """Encode a message so that daemons below protocol level 10 cannot use it (safety rule 57).
+    """Encode a message so that no daemon below `REFUSES_SINCE` can use it (safety rule 57).
 
     - A Hello stays readable, so that they keep the sender in their view.
     - `Absent` stays readable, so that they end a round of Hellos when the sender does.
-    - A heartbeat gets the negative number of its ring. It shows that the sender lives, but confirms no lease and no commit.
+    - A heartbeat names a ring that cannot exist. It shows that the sender lives, but confirms no lease and no commit.
     - Any other message gets a type that they do not know.
+
+    The previous release undoes its own way of hiding. So each rise of `OLDEST_MEMBER` needs another way.
     """
     if isinstance(message, messages.Hello | messages.Absent):
         return encode(message)
     if isinstance(message, messages.Heartbeat):
-        return encode(_with_negated_ring(message))
+        return encode(_with_other_representative(message))
     return MAGIC + bytes((VERSION, HIDDEN)) + encode(message)[3:]
 
 
-def _with_negated_ring(beat: messages.Heartbeat) -> messages.Heartbeat:
-    return replace(beat, ring=replace(beat.ring, seq=-beat.ring.seq))
+def _with_other_representative(beat: messages.Heartbeat) -> messages.Heartbeat:
+    return replace(beat, ring=replace(beat.ring, node=NodeId(-beat.ring.node)))
 
 
 def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
     """Decode `data` as a message or as one part of a long message. Raises PeerError if the data is invalid."""
-    if data[3:4] == bytes((HIDDEN,)):
+    if data[3:4] in (bytes((HIDDEN,)), bytes((HIDDEN_BY_PREVIOUS,))):
         data = data[:3] + data[4:]
     message = decode_unhidden(data, sender)
-    if isinstance(message, messages.Heartbeat) and message.ring.seq < 0:
-        return _with_negated_ring(message)
+    if isinstance(message, messages.Heartbeat) and message.ring.node < 0:
+        return _with_other_representative(message)
+    if isinstance(message, messages.Heartbeat) and message.ring.seq < 0:  # 0.8.0 hides its first heartbeats so
+        return replace(message, ring=replace(message.ring, seq=-message.ring.seq))
     return message
 
 
 def decode_unhidden(data: bytes, sender: NodeId) -> messages.Message | Part:
-    """Decode `data` without undoing `hide`, as a daemon below protocol level 10 does. Raises PeerError."""
+    """Decode `data` without undoing `hide`, as a daemon below `REFUSES_SINCE` does. Raises PeerError."""
     if len(data) < 4 or data[:2] != MAGIC:
         raise PeerError(sender, f"not a message of ours ({len(data)} bytes)")
     if data[2] != VERSION:

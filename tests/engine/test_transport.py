@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.model.view import RingId
 from corolistener.core.protocol.events import (
     BadMessage,
     CorosyncLost,
@@ -17,7 +17,7 @@ from corolistener.core.protocol.events import (
     RingChanged,
     Speaking,
 )
-from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Hello, Message
+from corolistener.core.protocol.messages import Absent, ConfigContent, ConfigRequest, Farewell, Heartbeat, Message
 from corolistener.engine.transport import (
     BULK_MOST,
     COST,
@@ -194,19 +194,6 @@ def test_what_another_program_of_this_node_says_frees_no_room() -> None:
     assert isinstance(garbage, BadMessage)
     assert speech.receive(garbage, NOW) == garbage
     assert speech.next_frame(NOW) is None
-
-
-def test_a_hello_is_whole_only_while_the_first_release_is_in_the_group() -> None:
-    ring = Ring(ME, OTHER)
-    hello = Hello(RING, (ME,), long(2000).text.hex(), "run", Epoch(), FILE, FILE, (), protocol=PROTOCOL)
-    ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)), Delivered(THIRD, Heartbeat(RING, 1)))
-    ring.nodes[ME].queue_message(hello)
-    ring.say()
-    assert [wire.decode(data, ME) for _, data in ring.log] == [hello]
-    ring.run()
-    ring.tell(GroupChanged((ME, OTHER, THIRD), (THIRD,)), Delivered(THIRD, BEAT))
-    ring.nodes[ME].queue_message(hello)
-    assert isinstance(wire.decode(ring.nodes[ME].next_frame(NOW).data, ME), Part)
 
 
 def test_a_long_message_waits_for_the_first_word_of_a_joiner_but_not_for_ever() -> None:

@@ -199,7 +199,7 @@ def test_a_loss_of_all_power_is_reported_and_so_is_a_start_that_finds_no_quorum(
 
 def test_the_others_report_for_a_master_of_an_earlier_release(cluster):
     cluster.without = {1}
-    assert cluster.run("install 9 n1", "settle", "kill n3", "advance 30s") == ["incident"]
+    assert cluster.run("install 10 n1", "settle", "kill n3", "advance 30s") == ["incident"]
     assert cluster.sent[0][1] == 2
 
 

@@ -128,22 +128,6 @@ def test_a_bmc_gets_the_grace_for_a_late_feed():
     assert assert_takes_as_stated(cluster("three", slow_feeds=True), "watchdog") == TIMING.detection_ms + 5130 + ADDED_MS
 
 
-@pytest.mark.parametrize(
-    ("installs", "wait_ms"),
-    [
-        pytest.param(["9 n2"], ADDED_MS, id="the lost node is old"),
-        pytest.param(["9 n1"], ADDED_MS, id="the master is old"),
-        pytest.param(["9 n3"], ADDED_MS, id="a member is old", marks=pytest.mark.long),
-        pytest.param(["9 n2", "10 n2"], OVERLAPPING_MS, id="upgraded", marks=pytest.mark.long),
-    ],
-)
-def test_beside_the_previous_release(installs, wait_ms):
-    teller = cluster("three")
-    for each in installs:
-        teller.play([f"install {each}", "settle"])
-    assert assert_takes_as_stated(teller, "watchdog") == TIMING.detection_ms + 5130 + wait_ms
-
-
 def test_the_overlap_shortens_no_outage_that_vms_survive():
     figures = outages.cluster_endurance(state(cluster("three", "locks")))
     assert (figures["network_ms"], figures["with_storage_ms"]) == (10_000, 6500)

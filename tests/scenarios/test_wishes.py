@@ -342,7 +342,7 @@ def test_a_stop_wins_over_an_earlier_start_on_a_held_node():
 def test_a_stop_never_boots_a_vm():
     site = Site()
     site.play("order n1 stop v2 force; advance 2s; hypervisor n2 stop; advance 2s; order n1 stop v2; advance 1s")
-    site.play("install 9 n1; advance 8s; hypervisor n2 start; advance 5s")
+    site.play("install 10 n1; advance 8s; hypervisor n2 start; advance 5s")
     assert not site.runs_on("v2")
 
 

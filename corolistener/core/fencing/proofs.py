@@ -5,9 +5,8 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
 from corolistener.core.membership import old_daemons, presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, RestartAnnounced, ViewFormed
-from corolistener.core.model import arming, overlap
+from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import OVERLAP_SINCE
 from corolistener.core.model.reports import Inventory, VmState
 from corolistener.core.model.rows import Known, Proven
 from corolistener.core.model.view import Epoch
@@ -82,15 +81,6 @@ def log_proof(s: FencingScope, proof: Proven) -> None:
 def announcement_of(s: FencingScope, node: NodeId) -> Known:
     """Return the boot id and timeouts that `node` announced in the ledger. The default is '' and this node's timeouts."""
     return s.replica.ledger.known.get(node) or Known(node, "", s.config.timing.lease_ms, s.config.timing.grace_ms)
-
-
-def counted_timeouts_of(s: FencingScope, node: NodeId) -> Known:
-    """Return the node's announcement as the members count it.
-
-    A member of release 0.7.0 adds grace and watchdog, as master and in its countdowns. So beside it, all members do.
-    """
-    known = announcement_of(s, node)
-    return overlap.without_overlap(known) if s.group.has_member_below_level(OVERLAP_SINCE) else known
 
 
 def accepted_kinds(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:

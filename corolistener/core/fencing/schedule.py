@@ -90,7 +90,7 @@ def _confirmed_mirror_hosts(s: FencingScope) -> list[NodeId]:
 
 
 def _loss_facts(s: FencingScope, node: NodeId, since: Instant) -> Loss:
-    known = proofs.counted_timeouts_of(s, node)
+    known = proofs.announcement_of(s, node)
     accepted = proofs.accepted_kinds(s, node)
     return Loss(
         known=known,
@@ -125,7 +125,7 @@ def _loss_facts_with_waits(s: FencingScope, node: NodeId, half: bool, now: Insta
 def stops_being_current_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
     """Return the time by which a lost node has stopped counting itself as current (`sync.update_unproven_flag`), whatever its
     settings."""
-    waits_ms = kinds.deadline_ms(proofs.counted_timeouts_of(s, node), s.config.timing)
+    waits_ms = kinds.deadline_ms(proofs.announcement_of(s, node), s.config.timing)
     return Instant(s.fencing.gone.get(node, now) + waits_ms)
 
 

@@ -6,7 +6,6 @@ An increased lease duration takes effect only after this check passes.
 from corolistener.core.membership import waiver
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import arming, overlap
-from corolistener.core.model.levels import OVERLAP_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Known
 from corolistener.ids import Instant
@@ -31,8 +30,7 @@ def armed_announcement(s: MembershipScope) -> Known:
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
     later = s.watchdog.offer
-    knows_overlap = s.config.protocol >= OVERLAP_SINCE  # the simulator plays earlier levels
-    if armed_ms and knows_overlap and overlap.is_allowed(timing, s.watchdog.feeds_slowly):
+    if armed_ms and overlap.is_allowed(timing, s.watchdog.feeds_slowly):
         later = (*later, overlap.FIELD)
     if s.config.vms.votes_only:
         later = (*later, VOTES_ONLY)

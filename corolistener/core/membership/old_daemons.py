@@ -15,8 +15,8 @@ rounds, the members count the last Hello of a round for the next one, as the old
 
 The rule has two gaps, each only while an old daemon stalls:
 
-- A daemon of 0.7.0 is a member, or a restarted member has heard it first. The old daemon then gets readable heartbeats, and so
-  one lease. If it is elected in its own view, it may take the address and fence a lost node.
+- A daemon of the previous release is a member, or a restarted member has heard it first. The old daemon then gets readable
+  heartbeats, and so one lease. If it is elected in its own view, it may take the address and fence a lost node.
 - A member has restarted during the stall. The old daemon gets that member's other messages, but no lease.
 """
 

@@ -21,7 +21,7 @@ def with_seconds(vm: Vm, seconds: int | None) -> Vm:
 def with_removal_stated(reported: Vm, known: Vm) -> Vm:
     """Return the reported VM, with a boot wait of 0 if only its row `known` still has a boot wait.
 
-    A row keeps its boot wait if a report lacks the key, because 0.7.0 never reports it.
+    A row keeps its boot wait if a report lacks the key, like the other lasting keys (`needs.updated_from_report`).
     """
     if reported.later.boot_wait_s is None and known.later.boot_wait_s:
         return replace(reported, later=with_fields(reported.later, boot_wait_s=0))

@@ -1,11 +1,10 @@
 """How a node's row says that its grace and its watchdog's timeout overlap.
 
 Both begin when the lease ends. The other nodes still add them if the row lacks the entry, because the grace must then cover a
-late feed. That is so with ipmi_watchdog, and on release 0.7.0, whose row does not show the driver.
+late feed. That is so with ipmi_watchdog.
 
-They also add them while a member runs 0.7.0, because all members must show the same time. A node that gives its own suspended
-VMs up waits for the sum, because a shorter wait would shorten the outages that VMs survive. An upgrade or a downgrade keeps the
-armed device, so the former daemon's row stays true until the next one is committed.
+A node that gives its own suspended VMs up waits for the sum, because a shorter wait would shorten the outages that VMs survive.
+An upgrade or a downgrade keeps the armed device, so the former daemon's row stays true until the next one is committed.
 """
 
 from dataclasses import replace

@@ -7,7 +7,7 @@ default, because an older master ignores what it does not know. If only a new fi
 from dataclasses import dataclass
 from typing import ClassVar
 
-from corolistener.core.model.levels import BOOT_WAIT_SINCE, OLDEST_MEMBER
+from corolistener.core.model.levels import OLDEST_MEMBER
 from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.ids import NodeId, VmName
 
@@ -102,12 +102,9 @@ class CancelRequest:
 class PolicyRequest:
     """Change the policy of a VM. The VM's node executes this request."""
 
+    level: ClassVar[int] = OLDEST_MEMBER
     name: VmName
     policy: Policy
-
-    @property
-    def level(self) -> int:
-        return OLDEST_MEMBER if self.policy.boot_wait_s is None else BOOT_WAIT_SINCE
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,7 +45,7 @@ def _endurance_of_hosts(
 
 def _means_of_proof(s: StatusScope, node: NodeId, locks: bool, lost: Collection[NodeId]) -> endurance.Means:
     vms = s.config.vms
-    known = proofs.counted_timeouts_of(s, node)
+    known = proofs.announcement_of(s, node)
     accepted = drill_results.trusted_proof_kinds(s.replica.ledger, node, kinds.valid_proof_kinds(vms, known.weak))
     agent = ProofKind.AGENT in accepted and all(
         node in side.nodes_fenceable_by(s, other) for other in s.group.present if other != node

@@ -41,7 +41,7 @@ class FaultVerbs:
     def do_install(self, level: str, *names: str) -> None:
         """Install another daemon version on these nodes, and restart the daemons. `level` is its highest protocol level.
 
-        Below level 9, the daemon is too old to be a member. Like a real one, it does not know that (safety rule 57).
+        Below `OLDEST_MEMBER`, the daemon is too old to be a member. Like a real one, it does not know that (safety rule 57).
         """
         for node in [NodeId(int(each.removeprefix("n"))) for each in names]:
             self.w.machines[node].protocol = int(level)

@@ -214,7 +214,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "advance 3s", "daemon-kill n3", "advance 8s") as scene:
         scene.operators.last_reset = lambda: {"at": "", "why": "unknown"}
         found |= asked(typed, ("status",))
-    with simulated(str(root / "run"), "nodes 3", "boot", "settle", "install 8 n3", "advance 8s"):
+    with simulated(str(root / "run"), "nodes 3", "boot", "settle", "install 9 n3", "advance 8s"):
         found |= asked(typed, ("status",))
     full = ("vm create a b on n1 memory=40G", "vm create c on n2 nodes=n2")
     with simulated(str(root / "run"), "nodes 3", "vms memory=90G,64G,8G", "boot", "settle", *full, "settle"):

@@ -186,7 +186,7 @@ def test_the_survivors_know_how_an_incident_began_whose_first_master_died(typed:
 
 
 def test_an_incident_outlives_the_restart_of_every_daemon(typed: Type, store: Path) -> None:
-    restarts = [each for node in (1, 2, 3) for each in (f"install 9 n{node}", "advance 5s")]
+    restarts = [each for node in (1, 2, 3) for each in (f"install 10 n{node}", "advance 5s")]
     Chronicled(store, *SMALL).play(
         *(*unstartable("fault", 1, 2, 3), "fault service-dies n1", "advance 5s", *restarts),
         *(*unstartable("fault-ends", 1, 2, 3), "advance 60s"),
@@ -233,7 +233,7 @@ def test_a_lost_link_lasts_until_it_is_back_and_prolongs_no_outage(typed: Type, 
 def test_harmless_events_are_no_incidents(typed: Type, store: Path) -> None:
     Chronicled(store, *SMALL).play(
         *("fault uplink-lost n1", "advance 500ms", "fault-ends uplink-lost n1", "fault uplink-lost n2 unused", "advance 5s"),
-        *("install 9 n1", "advance 5s", "fault watching-paused n1", "advance 2s", "fault service-dies n1", "advance 10s"),
+        *("install 10 n1", "advance 5s", "fault watching-paused n1", "advance 2s", "fault service-dies n1", "advance 10s"),
     )
     assert told(typed, "list")["incidents"] == []
 

@@ -120,7 +120,7 @@ def test_a_consent_does_not_cover_a_loss_that_arises_during_the_question(pair, s
 
 
 def test_a_repair_before_the_volume_group_is_back_says_so(pair, said):
-    pair(*VM, "fault mirror-disk-fails n2", "advance 5s", "install 9 n2", "advance 20s")
+    pair(*VM, "fault mirror-disk-fails n2", "advance 5s", "install 10 n2", "advance 20s")
     assert "n2 cannot make its copy of web: there is no volume group" in said("repair web", 1)
 
 

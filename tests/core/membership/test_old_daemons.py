@@ -1,8 +1,11 @@
 """Daemons that are too old to be members. tests/scenarios/too-old has the stories."""
 
+import subprocess
+import sys
 from dataclasses import replace
 
 import pytest
+from released import trees
 
 from corolistener.core.membership.processes import Processes
 from corolistener.core.model.config import ConfigId
@@ -23,6 +26,17 @@ FILE = ConfigId(1, "")
 HELLO = Hello(RING, (ME, OTHER), "boot", "run", Epoch(), FILE, FILE, (), protocol=PROTOCOL)
 BEAT = Heartbeat(RING, 1, protocol=PROTOCOL)
 OTHERS = (Absent(RING, ME), Committed(FILE, FILE, ()), Farewell(), DutiesReleased(), RequestForwarded(1, ForgetRequest("a")))
+PREVIOUS = """
+import sys
+from corolistener.wire import ring
+plain, hidden = map(bytes.fromhex, sys.argv[1:])
+message = ring.decode(plain, 2)
+print(ring.hide(message).hex())
+try:
+    print(ring.decode(hidden, 2) == message)
+except ring.PeerError:
+    print(False)
+"""
 
 
 def joined(*pids: int) -> Processes:
@@ -84,6 +98,15 @@ def test_a_member_reads_a_hidden_message(message):
     assert wire.decode(wire.hide(message), OTHER) == message
 
 
+@pytest.mark.parametrize("message", [BEAT, *OTHERS[1:]])
+def test_the_previous_release_cannot_use_a_hidden_message_but_its_own_is_read(message):
+    source = trees.tree(trees.oldest_member()) or pytest.skip("this checkout has no history")
+    words = [sys.executable, "-c", PREVIOUS, wire.encode(message).hex(), wire.hide(message).hex()]
+    hidden, usable = subprocess.check_output(words, cwd=source, env={"PYTHONPATH": source}, text=True).split()
+    assert wire.decode(bytes.fromhex(hidden), OTHER) == message
+    assert usable == "False"
+
+
 def test_an_older_daemon_can_use_only_hellos_and_absences():
     assert wire.decode_unhidden(wire.hide(OTHERS[0]), OTHER) == Absent(RING, ME)
     assert wire.decode_unhidden(wire.hide(HELLO), OTHER) == HELLO
@@ -96,18 +119,18 @@ def test_an_older_daemon_can_use_only_hellos_and_absences():
 def test_an_old_daemon_stores_nothing_of_the_ledger():
     teller = played("nodes 3", "boot", "settle")
     before = state(teller, 3).replica.version
-    teller.play(["install 8 n3", "advance 3s"])
+    teller.play(["install 9 n3", "advance 3s"])
     assert state(teller, 3).replica.version == before < state(teller, 1).replica.version
 
 
 def test_a_daemon_that_follows_an_old_one_confirms_no_lease():
-    teller = played("nodes 3", "install 9 n2", "boot", "settle", "install 8 n3", "advance 10s")
+    teller = played("nodes 3", "install 10 n2", "boot", "settle", "install 9 n3", "advance 10s")
     assert [state(teller, node).lease.ends is not None for node in (1, 2, 3)] == [False, True, True]
 
 
 def test_a_readmitted_daemon_learns_what_was_hidden_in_that_round():
-    teller = played("nodes 5", "install 9 n4", "boot", "settle", "install 8 n5", "advance 2s")
-    teller.play(["sigstop n5", "install 10 n3", "advance 1s"])
+    teller = played("nodes 5", "install 10 n4", "boot", "settle", "install 9 n5", "advance 2s")
+    teller.play(["sigstop n5", "install 11 n3", "advance 1s"])
     before = state(teller, 1).group.peers[2].file
     assert 2 in state(teller, 1).group.said
     teller.play(["hand-edit n2", "disk n2 full", "advance 3s"])
@@ -121,8 +144,8 @@ def test_the_rounds_end_whatever_an_old_daemon_has_missed(monkeypatch, nodes, ol
     unreadable = wire.MAGIC + bytes((wire.VERSION, wire.HIDDEN))
     monkeypatch.setattr(wire, "hide", lambda each: unreadable + hide(each)[3:] if isinstance(each, Absent) else hide(each))
     restarted = "n2" if old == "n3" else "n3"
-    teller = played(f"nodes {nodes}", "boot", "settle", f"install 8 {old}", "advance 2s")
-    teller.play([f"sigstop {old}", f"install 10 {restarted}", "advance 3s"])
+    teller = played(f"nodes {nodes}", "boot", "settle", f"install 9 {old}", "advance 2s")
+    teller.play([f"sigstop {old}", f"install 11 {restarted}", "advance 3s"])
     log = teller.play([f"sigcont {old}", "advance 2s"])
     views = state(teller, int(restarted[1])).group.news
     log += teller.play(["advance 4s"])

@@ -24,11 +24,11 @@ MASTER = NodeId(1)
 RING = RingId(8, MASTER)
 HEAD = 4
 """The size of a message header in bytes: magic, version and type."""
-COLOUR_SINCE = 10
+COLOUR_SINCE = 11
 
 
 def row(s: State) -> tuple[str, ...]:
-    """Return an example row as a master would write it. Its colour field requires protocol level 10."""
+    """Return an example row as a master would write it. Its colour field requires protocol level 11."""
     return ("web", "green") if not s.group.has_member_below_level(COLOUR_SINCE) else ("web",)
 
 
@@ -42,10 +42,10 @@ def state(levels: dict[str, int]) -> State:
 @pytest.mark.parametrize(
     ("levels", "level", "held_back_by", "written"),
     [
-        ({"n1": 10, "n2": 10, "n3": 10}, 10, (), ("web", "green")),
-        ({"n1": 10, "n2": 10, "n3": 9}, 9, (3,), ("web",)),
-        ({"n1": 9, "n2": 10, "n3": 9}, 9, (1, 3), ("web",)),
-        ({"n1": 9, "n2": 9, "n3": 9}, 9, (), ("web",)),
+        ({"n1": 11, "n2": 11, "n3": 11}, 11, (), ("web", "green")),
+        ({"n1": 11, "n2": 11, "n3": 10}, 10, (3,), ("web",)),
+        ({"n1": 10, "n2": 11, "n3": 10}, 10, (1, 3), ("web",)),
+        ({"n1": 10, "n2": 10, "n3": 10}, 10, (), ("web",)),
     ],
 )
 def test_the_master_writes_what_every_member_knows(
@@ -56,7 +56,7 @@ def test_the_master_writes_what_every_member_knows(
 
 
 def test_without_a_view_there_is_no_level() -> None:
-    s = state({"n1": 10, "n2": 10})
+    s = state({"n1": 11, "n2": 11})
     s.group.on_corosync_lost()
     assert (s.group.has_view, s.group.level, s.group.held_back_by) == (False, None, ())
 
@@ -96,7 +96,7 @@ def test_a_request_is_refused_beside_a_member_below_its_level(monkeypatch, event
 
 def without_owner(node):
     """Return the state of the first node before a term. Level 1 has written the ledger of `node`, which so has no owner."""
-    s = state({"n1": 10, "n2": 10, "n3": 10})
+    s = state({"n1": 11, "n2": 11, "n3": 11})
     s.group.on_ledger_opened(s.replica.version, "ours", True)
     s.group.peers[node] = replace(s.group.peers[node], owner="", owned=False)
     s.replica.ledger.cluster, s.replica.ledger.owned = s.group.peers[MASTER].owner, s.group.peers[MASTER].owned
