@@ -37,16 +37,9 @@ def _run_daemon(args: argparse.Namespace) -> int:
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
-    from corolistener.daemon.process import sdnotify
-
-    sdnotify.pass_watchdog_to_holder(likely_run_directory(args.config))  # before anything that a bad update can break
     _refuse_old_corosync()
     from corolistener.daemon import main
 
-    if Path("/etc/libvirt/hooks").is_dir():
-        from corolistener.cli.hooks import hooks
-
-        hooks.update_outdated_hook(args.config)
     gc.freeze()
     gc.enable()
     return main.run(args.config)

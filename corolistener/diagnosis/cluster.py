@@ -62,7 +62,7 @@ def _is_on_hold(answers: Answers) -> bool:
     "hold-unconfirmed",
     WARNING,
     meaning="For a minute, the keepers have not confirmed this node's hold. Its VMs would not outlive the daemon.",
-    remedy="See `systemctl status corolistener-keeper` on every node.",
+    remedy="See `systemctl status corolistener-keeper` on every node. If a keeper is too old, reboot its host.",
     local=True,
 )
 def _hold_unconfirmed(answers: Answers, names: Names) -> Iterator[Fault]:

@@ -7,7 +7,7 @@ OWN = {
     "holds": "in use: the VMs here run on without a lease",
     "waits": "the keepers have not confirmed it yet",
     "unconfirmed": "the keepers do not confirm it",
-    "mixed": "none until all nodes are present with a release that has holds",
+    "mixed": "none until all nodes are present with a release that has holds",  # only a daemon of 0.8.0 sends it
     "none": "none: the VMs here depend on this daemon",
 }
 """The text for each state of this node's hold (core/hold/shown)."""

@@ -3,7 +3,7 @@
 Sequential writes are compared with a hand-made DRBD that has the same options and the usual internal metadata.
 
 Random writes of 4 KiB go one at a time to 8 GiB, after every extent has been written once. Three devices take turns: a mirror,
-a mirror with the activity log of 0.7.0, and a plain volume of the same disk. DRBD counts the writes of its activity log.
+a mirror with DRBD's small activity log, and a plain volume of the same disk. DRBD counts the writes of its activity log.
 """
 
 import re
@@ -27,7 +27,7 @@ PLAIN = "/dev/vg0/plain"
 LARGE = 8 << 30
 EXTENTS = LARGE // (4 * MIB)
 FORMER_LOG_EXTENTS = 1237
-"""DRBD's default, which 0.7.0 has left."""
+"""DRBD's default."""
 RANDOM_WRITES = 300
 WRITER = """
 import mmap, os, random, time
@@ -109,19 +109,23 @@ def measure_random_writes(pair: BarePair, rounds: int) -> Iterator[Figure]:
     former = make_large_mirror(pair, "former", 2)
     host.sh(f"drbdsetup disk-options {names.drbd_minor(former.slot)} --al-extents={FORMER_LOG_EXTENTS}")
     host.sh(f"lvcreate -y -n plain -L {LARGE}B vg0")
-    devices = {"mirror": device_path_of(ours.name), "mirror of 0.7.0": device_path_of(former.name), "plain volume": PLAIN}
+    devices = {
+        "mirror": device_path_of(ours.name),
+        "small log": device_path_of(former.name),
+        "plain volume": PLAIN,
+    }
     for device in devices.values():
         host.python(WRITER.format(device=device, depth=16, extents=f"range({EXTENTS})"))
     turns: dict[str, list[Turn]] = {title: [] for title in devices}
     for number in range(rounds):
         for title in sorted(devices, reverse=number % 2 == 1):
             turns[title].append(write_randomly(host, devices[title], number))
-    for title, goal in (("mirror", 10), ("mirror of 0.7.0", None)):
+    for title, goal in (("mirror", 10), ("small log", None)):
         waited = tuple(each.waited for each in turns[title])
         yield Figure(f"random writes that wait for the activity log: {title}", "%", waited, most=goal)
     for title in devices:
         yield Figure(f"time of a random write: {title}", "ms", tuple(each.ms for each in turns[title]))
-    for title in ("mirror of 0.7.0", "plain volume"):
+    for title in ("small log", "plain volume"):
         ratios = tuple(own.ms / other.ms for own, other in zip(turns["mirror"], turns[title], strict=True))
         yield Figure(f"time of a random write: mirror : {title}", "×", ratios)
 

@@ -104,11 +104,6 @@ class DogLine:
             self._socket.close()
             self._socket = None
 
-    # Daemons of releases up to 0.7.0 call these names.
-    take = arm_or_adopt
-    shorten = shorten_timeout
-    retime = set_timeout_at_most
-
     def _ask(self, verb: str, **more: int) -> Any:
         if self._socket is None:
             raise EffectError(verb, "not taken")

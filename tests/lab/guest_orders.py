@@ -1,13 +1,12 @@
 """In place of the daemon in a guest: gets and keeps the watchdog as the daemon does, and then hangs.
 
-It imports little, because a test starts it once for each order of steps. With `earlier`, it uses only systemd's store.
+It imports little, because a test starts it once for each order of steps.
 """
 
 import fcntl
 import os
 import signal
 import struct
-import sys
 
 from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, open_watchdog_store, take_stored_descriptors
 
@@ -23,12 +22,9 @@ def arm():
 
 if __name__ == "__main__":
     notifier = Notifier()
-    if "earlier" in sys.argv:
-        notifier.store_descriptor(WATCHDOG, arm())
-    else:
-        store = open_watchdog_store(notifier, take_stored_descriptors((WATCHDOG,)), "/run/corolistener")
-        if store.kept is None:
-            store.keep_descriptor(arm())
+    store = open_watchdog_store(notifier, take_stored_descriptors((WATCHDOG,)), "/run/corolistener")
+    if store.kept is None:
+        store.keep_descriptor(arm())
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     notifier.send_ready()
     signal.pause()

@@ -40,6 +40,4 @@ if __name__ == "__main__":
     weak_watchdog.virtual = lambda: Path(VIRTUAL).exists()
     Core._take_in = poison(Core._take_in)  # type: ignore[method-assign]
     heap.trace_if_ordered()
-    # Releases up to 0.7.0 call this function `guarded`.
-    run_and_report_errors = getattr(verbs, "guarded", None) or verbs.run_and_report_errors
-    sys.exit(run_and_report_errors(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))
+    sys.exit(verbs.run_and_report_errors(lambda: run(sys.argv[sys.argv.index("--config") + 1], DogLine())))

@@ -2,24 +2,20 @@
  *
  * Three nodes. A VM runs on the HOLDER until its watchdog resets it. The MASTER starts the VM after its timeout.
  * Checked: the VM never runs twice, however long the run is.
- * Faults: any partition at any moment, which the master may not notice while it is alone; late beats; the master's daemon is
- * replaced by one of a release without holds. Any daemon or keeper may hang or die, because no process has to take a step.
+ * Faults: any partition at any moment, which the master may not notice while it is alone; late beats; the master's daemon
+ * restarts. Any daemon or keeper may hang or die, because no process has to take a step.
  * Votes: two nodes hand theirs to the third, and get them back. Each node learns of each stage at its own time.
  * Assumed: a lease of the holder restarts the master's count (safety.md, step 1); clocks do not drift; `lease_ms` is constant.
- * If an older master stalls, the keepers of its ring have noticed it before its count began.
  */
 // holds:
-// holds: -DOLDER_STALLS -DFIXED_VOTES      an older master may miss a ring too
 // holds: -DQUORATE -DFIXED_VOTES           the next variant is wrong only because votes change
 // fails: -DSHORT -DFIXED_VOTES             the master waits less than the lease and the watchdog's timeout
 // fails: -DQUORATE                         a node holds while corosync is quorate
-// fails: -DBESIDE_OLDER -DFIXED_VOTES      a node holds beside an older master
 // fails: -DRESUMES -DFIXED_VOTES           a lapsed hold resumes
 // fails: -DOWN_PERMIT                      the keepers need only satisfy the holder's permit
 // fails: -DLATE_PERMIT                     a daemon acknowledges new votes before it writes the permit
 // fails: -DDEAF -DFIXED_VOTES              a new keeper takes the time without a keeper for silence
 // fails: -DTRUSTS_PENDING -DFIXED_VOTES    the master's count goes on although a node without a daemon may have been in another ring
-// fails: -DOLDER_STALLS -DFORGETS -DFIXED_VOTES    the keepers forget an older master that has left their ring
 
 #define LEASE 2
 #define WATCHDOG 1
@@ -54,7 +50,6 @@
 byte stays;
 byte ledger[3];
 byte permit[3];
-byte barred[3];             /* `HoldReport.barred` */
 byte together = ALL;        /* the ring of several nodes, or 0 */
 #define RING(n) (HAS(together, n) -> together : BIT(n))
 
@@ -67,25 +62,16 @@ byte heard[3] = NONE;       /* `Listening.unconfirmed` of that beat */
 /* The master. */
 byte seen = ALL;            /* the ring that it knows of */
 bit stalled;                /* that ring has ended */
-bit behind;                 /* it has missed a view of the holder, and will learn of that */
-bit older;
 bit leased = 1;             /* the lease may end at any time, or never */
 bit listens = 1;            /* its keeper lives */
 byte silence;               /* since `Sighting.before` or `heard_from` */
 byte count;                 /* since `ForeignHold.since` */
 bit lapsed;
 
-#define BESIDE(n) (older && HAS(RING(n), MASTER))
-#ifdef BESIDE_OLDER
-#define MIXED false
-#else
-#define MIXED (barred[HOLDER] || BESIDE(HOLDER))
-#endif
-
 #ifdef RESUMES
-#define MAY_RENEW (runs && !MIXED)
+#define MAY_RENEW runs
 #else
-#define MAY_RENEW (left && !MIXED)
+#define MAY_RENEW left
 #endif
 
 #if defined(QUORATE)
@@ -96,23 +82,16 @@ bit lapsed;
 #define CONFIRMS(set) SATISFIES(heard, set)
 #endif
 
-#ifdef OLDER_STALLS
-#define MAY_STALL true
-#else
-#define MAY_STALL (!older)
-#endif
-
 #define QUORUM(set, n) (WITHIN(set, RING(n)) && SATISFIES(ledger, set))
 #define HOLDER_LEASES (QUORUM(1, HOLDER) || QUORUM(3, HOLDER) || QUORUM(5, HOLDER) || QUORUM(7, HOLDER))
 #define MASTER_LEASES (!stalled && (QUORUM(4, MASTER) || QUORUM(6, MASTER)))
-#define COUNTS (older -> !behind && ENOUGH(ledger[MASTER], seen) : leased)
-#define RENEWABLE (!older && HAS(seen, HOLDER) && !lapsed)
+#define RENEWABLE (HAS(seen, HOLDER) && !lapsed)
 
 inline forget_beat() { beat = 0; heard[0] = NONE; heard[1] = NONE; heard[2] = NONE }
 inline prolong(ticks) { left = MORE(left, ticks); runs = left + WATCHDOG }
 inline restart_count() { count = 0; lapsed = 0 }
 inline end_lease() { leased = 0; restart_count() }
-inline write_permit(n) { permit[n] = (n == MASTER && older -> NONE : ledger[n]) }
+inline write_permit(n) { permit[n] = ledger[n] }
 
 inline store(n, stage) {
     ledger[n] = stage;
@@ -128,15 +107,14 @@ inline master_enters_ring() {
     :: else
     fi;
     if
-    :: !older && !lapsed && HAS(seen, HOLDER) && !HAS(RING(MASTER), HOLDER) -> count = 0
+    :: !lapsed && HAS(seen, HOLDER) && !HAS(RING(MASTER), HOLDER) -> count = 0
 #ifndef TRUSTS_PENDING
-    :: !older && !lapsed && stalled -> count = 0
+    :: !lapsed && stalled -> count = 0
 #endif
     :: else
     fi;
     seen = RING(MASTER);
     stalled = 0;
-    behind = 0;
     silence = 0
 }
 
@@ -145,14 +123,10 @@ inline partition(ring) {
     :: HAS(together | ring, HOLDER) -> forget_beat()
     :: else
     fi;
-#if defined(OLDER_STALLS) && !defined(FORGETS)
-    barred[HOLDER] = (BESIDE(HOLDER) -> 1 : barred[HOLDER]);
-    barred[OTHER] = (BESIDE(OTHER) -> 1 : barred[OTHER]);
-#endif
     together = ring;
     if
     :: RING(MASTER) == seen && !stalled
-    :: RING(MASTER) != seen && !HAS(ring, MASTER) && MAY_STALL -> stalled = 1
+    :: RING(MASTER) != seen && !HAS(ring, MASTER) -> stalled = 1
     :: else -> master_enters_ring()
     fi;
     skip
@@ -161,7 +135,7 @@ inline partition(ring) {
 inline tick() {
     left = MORE(left - 1, 0);
     runs = MORE(runs - 1, 0);
-    count = (COUNTS -> LESS(count + 1, TIMEOUT) : 0);
+    count = (leased -> LESS(count + 1, TIMEOUT) : 0);
     silence = LESS(silence + 1, TIMEOUT);
     if
     :: beat > 1 -> beat--
@@ -172,7 +146,7 @@ inline tick() {
 
 #define FORMS(ring) :: d_step { together != ring -> partition(ring) }
 #define LEARNS(n, from) :: d_step { HAS(RING(n), from) && ledger[n] < ledger[from] -> store(n, ledger[from]) }
-#define ANSWERS(n) :: d_step { heard[HOLDER] != NONE && HAS(RING(HOLDER), n) && !barred[n] && (n != MASTER || listens) -> heard[n] = permit[n] }
+#define ANSWERS(n) :: d_step { heard[HOLDER] != NONE && HAS(RING(HOLDER), n) && (n != MASTER || listens) -> heard[n] = permit[n] }
 
 active proctype cluster() {
     if
@@ -197,7 +171,7 @@ active proctype cluster() {
     LEARNS(0, 1) LEARNS(0, 2) LEARNS(1, 0) LEARNS(1, 2) LEARNS(2, 0) LEARNS(2, 1)
 
     /* The holder's daemon. A lease begins a new hold. */
-    :: d_step { HOLDER_LEASES -> prolong(LEASE); restart_count(); behind = older && stalled }
+    :: d_step { HOLDER_LEASES -> prolong(LEASE); restart_count() }
 
     /* The holder's keeper beats, gets its beat back, hears the others, and renews. */
     :: d_step { MAY_RENEW -> forget_beat(); beat = LEASE }
@@ -207,8 +181,6 @@ active proctype cluster() {
         silence = (listens && HAS(RING(HOLDER), MASTER) -> 0 : silence)
     }
     ANSWERS(OTHER) ANSWERS(MASTER)
-    :: d_step { together == ALL && !older -> barred[HOLDER] = 0 }
-    :: d_step { together == ALL && !older -> barred[OTHER] = 0 }
     :: d_step { MAY_RENEW && (CONFIRMS(1) || CONFIRMS(3) || CONFIRMS(5) || CONFIRMS(7)) -> prolong(beat); forget_beat() }
 
     /* The master's keeper dies, starts, and reports when its own beat is back. */
@@ -220,10 +192,9 @@ active proctype cluster() {
 #endif
     :: d_step { listens && !stalled && RENEWABLE -> count = LESS(count, silence); lapsed = count >= LEASE }
 
-    /* The master's daemon starts in either release, renews its lease, and starts the VM. */
-    :: d_step { !stalled -> older = 0; write_permit(MASTER); end_lease() }
-    :: d_step { !stalled -> older = 1; write_permit(MASTER); end_lease() }
-    :: d_step { MASTER_LEASES -> leased = 1; lapsed = lapsed || (!older && !HAS(seen, HOLDER) && count >= LEASE) }
+    /* The master's daemon starts, renews its lease, and starts the VM. */
+    :: d_step { !stalled -> write_permit(MASTER); end_lease() }
+    :: d_step { MASTER_LEASES -> leased = 1; lapsed = lapsed || (!HAS(seen, HOLDER) && count >= LEASE) }
     :: d_step { MASTER_LEASES && count == TIMEOUT && !RENEWABLE -> assert(!runs) }
     od
 }

@@ -14,6 +14,8 @@ daemon's end, and if the master's keeper was off while the daemon recorded the c
 from a crash, so both fail over.
 """
 
+from dataclasses import replace
+
 import pytest
 from gate import few
 
@@ -57,9 +59,8 @@ def assert_only_v2_waits(site):
     assert "start --force" in shown(site)["advice"]
 
 
-def restart_with_the_keeper_of_0_5_0(site, node):
-    site.world.machines[node].keeper_lacks_drift = True
-    site.play(f"daemon-kill n{node}", f"daemon-start n{node}", "advance 10s")
+def fail_the_comparisons(site):
+    site.world.holds.survey = lambda node, before: replace(before, unknown=before.unknown or node not in site.world.daemons)
 
 
 @pytest.mark.parametrize(
@@ -161,16 +162,6 @@ def test_a_crashed_guest_is_not_said_to_run_on_and_fails_over():
     assert site.failover_ms(2) < 15_000
 
 
-@pytest.mark.parametrize("held", [True, False])
-def test_an_older_keeper_ties_its_vms_only_if_it_has_held_them(held):
-    site = Site(THREE, AGENTS)
-    restart_with_the_keeper_of_0_5_0(site, 2)
-    if held:
-        site.play("daemon-kill n2", "advance 8s")
-    site.play("kill n2", "advance 20s")
-    assert bool(site.runs_on("v2")) is not held
-
-
 @pytest.mark.parametrize("manner", few(["", "cold"], 1))
 def test_a_move_takes_no_changed_vm_from_its_held_source(manner):
     site = site_with_two()
@@ -231,7 +222,7 @@ def test_force_during_the_hold_accepts_no_later_change():
 
 def test_force_without_a_proof_leaves_the_tie_as_it_is():
     site = Site(THREE, "proofs=operator")
-    restart_with_the_keeper_of_0_5_0(site, 2)
+    fail_the_comparisons(site)
     site.play("daemon-kill n2", "advance 8s", "kill n2", "advance 10s")
     force(site)
     assert "could not check" in shown(site)["bound"]
@@ -251,7 +242,7 @@ def test_a_stop_withdraws_a_force_that_has_found_no_node():
 def test_the_tie_of_a_stopped_vm_ends_when_its_node_has_nothing_to_report():
     site = site_with_two()
     site.play("order n1 stop v2", "advance 10s")
-    restart_with_the_keeper_of_0_5_0(site, 2)
+    fail_the_comparisons(site)
     site.play("daemon-kill n2", "advance 8s")
     assert shown(site)["bound"]
     site.play("daemon-start n2", "advance 5s")

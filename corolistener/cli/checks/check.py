@@ -391,6 +391,7 @@ CHECKS = (
     Check("daemon", daemon.check_status),
     Check("corosync.conf", daemon.check_unapplied_edit),
     Check("corosync.conf", daemon.check_idle_token),
+    Check("daemon", daemon.check_keeper_release),
     Check("cloud IP", daemon.check_stray_cloud_ip, "the kernel"),
     Check("corosync version", check_ring.check_corosync_version, "the program"),
     Check("names", check_ring.check_name_resolution, "the resolver"),

@@ -13,6 +13,7 @@ from corolistener.core.protocol import commands
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import describe_problem, healthy_duties
 from corolistener.diagnosis.vms import unknown_vm_lines
+from corolistener.effects.keeper import hold_files
 from corolistener.host.local_node import devices_with_address
 
 IDLE_ROUNDS = "totem.seqno_unchanged_const"
@@ -69,6 +70,13 @@ def _ok_findings(status: Diagnosed) -> Iterator[Finding]:
     if not status["differences"] and members > 1:
         text = f"all {members} daemons run version {status['version']}, and their cluster-wide settings match"
         yield Finding(OK, "versions", text)
+
+
+def check_keeper_release(found: Found) -> Iterator[Finding]:
+    """Report a keeper that has outlived too many upgrades."""
+    if hold_files.is_report_unreadable(found.settings.paths.run):
+        text = "this host's keeper is too old for this release, so its VMs may not fail over: drain the host, and reboot it"
+        yield Finding(ERROR, "daemon", text)
 
 
 def check_stray_cloud_ip(found: Found) -> Iterator[Finding]:

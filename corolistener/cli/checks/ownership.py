@@ -51,7 +51,7 @@ def check_dynamic_ownership(found: Found) -> Iterator[Finding]:
         mend = f"corolistener does not need that line; remove it, and run {libvirt_defaults.COMMAND}"
         yield Finding(NOTE, "vms", f"{harm}: {mend}", libvirt_defaults.QEMU_CONF)
     elif (hook := _read_libvirt_hook()) and PROTECTS not in hook:
-        harm = "libvirt takes a shared image from the VM that runs elsewhere when an old instance ends here"
+        harm = "libvirt's hook is too old, so libvirt takes a shared image from a VM that runs elsewhere"
         yield Finding(ERROR, "vms", f"{harm}: `corolistener hooks install`", libvirt_defaults.QEMU_CONF, code=codes.HOOK)
 
 

@@ -4,7 +4,6 @@ If VMmanager is installed, `install` also creates a symlink to this program at t
 """
 
 import argparse
-import contextlib
 import shlex
 import sys
 from pathlib import Path
@@ -14,15 +13,13 @@ from corolistener.cli.common import libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager, vmmanager_link
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import QEMU, hypervisor_kind_of
+from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.settings.schema import PATH, Settings, shipped_hook_path
 
 ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
-CURRENT = "libvirt_hook.calls"
-"""The text that the hooks up to 0.6.0 lack."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
 """The marker line that identifies our libvirt hook.
 
@@ -117,18 +114,6 @@ def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     _write_hook_atomically(place, directory / ".corolistener.new", wanted)
     print(f"wrote {place}")
     return found is None
-
-
-def update_outdated_hook(config: str | None) -> None:
-    """Update an earlier release's hook of this daemon, which does less for the disks. `check` reports a failure."""
-    place = Path(DIRECTORY, QEMU.hook)
-    with contextlib.suppress(ConfigError):
-        found = _read_installed_hook(place) or ""
-        if MARK not in found or CURRENT in found:
-            return
-        settings = session.load_settings(config)
-        if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:
-            _write_hook_atomically(place, Path(DIRECTORY, ".corolistener.new"), render_libvirt_hook(settings))
 
 
 def render_libvirt_hook(settings: Settings) -> str:

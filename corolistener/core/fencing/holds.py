@@ -115,7 +115,7 @@ def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
     if not is_held(s, node, now):
         return drift
     sighting = _sighting_in_this_ring(s, node)
-    if sighting is None or not sighting.has_drift or _is_keeper_report_missing(s, node, now):
+    if sighting is None or _is_keeper_report_missing(s, node, now):
         return replace(drift, unknown=True)
     return drift
 

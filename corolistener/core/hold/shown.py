@@ -77,9 +77,6 @@ def _own_hold_state(s: MastershipScope, now: Instant) -> str:
     hold = s.hold
     if hold.is_valid_at(now):
         return "ready" if s.lease.is_valid(now) else "holds"
-    absent = any(entry.id not in s.group.peers for entry in s.in_force.nodes)
-    if hold.report.barred and absent:
-        return "mixed"
     if hold.permit is None or not hold.permit.granted:
         return "none"
     since = max(hold.granted_at, hold.report.until)

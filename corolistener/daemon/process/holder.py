@@ -3,26 +3,24 @@
 The last close of the device feeds it, and systemd closes its store when the unit stops or fails. The reset would then come
 after the other nodes have their proof. This module imports no other library, so it works when the daemon's imports fail.
 
-If no holder can start, no watchdog is used. systemd's copy of the descriptor serves a downgrade, and outlasts a kill of the
-holder. Each new daemon replaces a missing copy. The keeper borrows the descriptor under a lock, which the daemon takes before
-it disarms. So a held host whose holder was killed is reset.
+If no holder can start, no watchdog is used. systemd's copy of the descriptor outlasts a kill of the holder. Each new daemon
+replaces a missing copy. The keeper borrows the descriptor under a lock, which the daemon takes before it disarms.
+So a held host whose holder was killed is reset.
 """
 
 import contextlib
 import os
 import socket
-import struct
 import subprocess
 import sys
 from pathlib import Path
 
 from corolistener.effects.fencing import holder_program, watchdog_loan, watchdog_sysfs
 from corolistener.effects.fencing.holder_program import ANSWER_S, END, GIVE, NAME
-from corolistener.host import kernel, realtime
+from corolistener.host import kernel
 
 START_S = 0.5
 """How long to wait for a sign that a new holder works. The watchdog is not fed meanwhile."""
-CREDENTIALS = struct.Struct("iII")  # struct ucred: pid, uid, gid
 PROGRAM = Path(holder_program.__file__).read_bytes()
 """Read at once, because a bad update must not keep a running daemon from arming the watchdog."""
 
@@ -36,7 +34,6 @@ class Holder:
     def hold_descriptor(self, descriptor: int) -> None:
         """Start a holder for the descriptor, unless a holder runs. Raises OSError."""
         if holder_program.may_have_listener(self._path):
-            self._raise_priority()
             return
         self.stop()
         os.makedirs(self._run, 0o755, exist_ok=True)
@@ -64,22 +61,6 @@ class Holder:
                 line.recv(1)
             with contextlib.suppress(OSError):
                 os.unlink(self._path)
-
-    def _raise_priority(self) -> None:
-        """Give the running holder the keeper's priority. The holder of an earlier release has a lower priority, and stays for
-        as long as the host has VMs.
-
-        Only its answer has its pid, because a daemon has made the socket. The kernel drops the descriptor for lack of room.
-        """
-        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as line:
-            line.settimeout(START_S)
-            line.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-            line.connect(self._path)
-            line.sendall(GIVE)
-            for _, _, credentials in line.recvmsg(1, socket.CMSG_LEN(CREDENTIALS.size))[1]:
-                pid, _, _ = CREDENTIALS.unpack(credentials)
-                if pid:
-                    realtime.try_set_priority(pid, realtime.KEEPER_PRIORITY)
 
     def _connect_and_send(self, request: bytes) -> socket.socket:
         line = socket.socket(socket.AF_UNIX)

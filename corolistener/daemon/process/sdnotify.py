@@ -112,7 +112,7 @@ class Notifier:
 class Store:
     """Keeps the watchdog's descriptor in the holder and in systemd's store. `kept` is the descriptor of the previous process.
 
-    systemd's copy serves a daemon of an earlier release, and outlasts a kill of the holder. systemd 219 refuses that copy.
+    systemd's copy outlasts a kill of the holder. systemd 219 refuses that copy.
     """
 
     def __init__(self, notifier: Notifier, holder: Holder, inherited: int | None) -> None:
@@ -145,13 +145,6 @@ def open_watchdog_store(notifier: Notifier, kept: Mapping[str, int], run: str) -
         with contextlib.suppress(OSError):  # an armed watchdog must be fed in any case
             store.keep_descriptor(store.kept)
     return store
-
-
-def pass_watchdog_to_holder(run: str) -> None:
-    """Give the watchdog that systemd has passed to a holder. A daemon of an earlier release has started no holder."""
-    if os.environ.get("LISTEN_PID") == str(os.getpid()) and os.environ.get("LISTEN_FDNAMES") == WATCHDOG:
-        with contextlib.suppress(OSError):  # the daemon tries again
-            Holder(run).hold_descriptor(FIRST)
 
 
 def _is_number(text: str) -> bool:

@@ -40,7 +40,7 @@ def main(listening: socket.socket, descriptor: int, state: str) -> None:
         os._exit(0)
     _lock_memory_and_go_realtime()
     listening.settimeout(LOOK_S)
-    while _read_file_or_empty(state) != b"inactive":  # a daemon of an earlier release disarms without sending END
+    while _read_file_or_empty(state) != b"inactive":  # a daemon may die after it has disarmed, before it sends END
         with contextlib.suppress(OSError), listening.accept()[0] as line:
             line.settimeout(ANSWER_S)
             request = line.recv(1)

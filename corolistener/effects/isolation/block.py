@@ -22,8 +22,6 @@ from corolistener.host.nfs.client import KERNEL_PORT, OWN_PORTS, Server
 RTPROT_KERNEL = 2
 RT_TABLE_LOCAL = 255
 PRIORITY = 0
-FORMER_PRIORITY = 1
-"""That of release 0.4.0, whose block outlives an upgrade."""
 HIGHEST_PORT = 65534
 """The kernel accepts no higher port in a rule."""
 MEMINFO = 1
@@ -39,11 +37,11 @@ def _translate_netlink_errors(done: int = 0) -> Iterator[None]:
             raise OSError(f"netlink: {error}") from None
 
 
-def _change_rule(command: str, server: Server, priority: int) -> None:
+def _change_rule(command: str, server: Server) -> None:
     with IPRoute() as routes:
         routes.rule(
             command,
-            priority=priority,
+            priority=PRIORITY,
             iifname="lo",
             dst=server.address,
             dst_len=32,
@@ -78,7 +76,7 @@ def refuse_earlier_rules(blocked: Server | None = None) -> None:
 def add_rule(server: Server) -> None:
     """Make sure that the rule exists, and that no other rule comes first."""
     with _translate_netlink_errors(errno.EEXIST):
-        _change_rule("add", server, PRIORITY)
+        _change_rule("add", server)
     refuse_earlier_rules(server)
     with socket.socket() as probe:
         probe.setblocking(False)
@@ -88,9 +86,8 @@ def add_rule(server: Server) -> None:
 
 
 def remove_rule(server: Server) -> None:
-    for priority in (PRIORITY, FORMER_PRIORITY):
-        with _translate_netlink_errors(errno.ENOENT):
-            _change_rule("del", server, priority)
+    with _translate_netlink_errors(errno.ENOENT):
+        _change_rule("del", server)
 
 
 def is_drained(server: Server) -> bool:

@@ -40,18 +40,17 @@ def encode(beat: Beat) -> bytes:
         numbers += [whole.device, _nodes_to_mask(nodes, whole.nodes), _nodes_to_mask(nodes, unusual), *unusual.values()]
     numbers.append(len(voters.without))
     numbers += [_nodes_to_mask(nodes, each) for each in voters.without]
-    if beat.drift is not None:
-        for tags in (beat.drift.changed, beat.drift.astray, beat.drift.stopped):
-            numbers += [len(tags), *sorted(tags)]
+    for tags in (beat.drift.changed, beat.drift.astray, beat.drift.stopped):
+        numbers += [len(tags), *sorted(tags)]
     return MAGIC + b"".join(map(_encode_leb128, numbers))
 
 
 def _flag_bits(beat: Beat) -> int:
-    flags = HOLDS if beat.holds else 0
-    if beat.drift is not None:
-        flags |= HAS_DRIFT
-        if beat.drift.unknown:
-            flags |= DRIFT_UNKNOWN
+    flags = HAS_DRIFT
+    if beat.holds:
+        flags |= HOLDS
+    if beat.drift.unknown:
+        flags |= DRIFT_UNKNOWN
     return flags
 
 
@@ -68,7 +67,7 @@ def decode(message: bytes) -> Beat | None:
         nodes = [NodeId(node) for node in accumulate(differences)]
         wholes = [_decode_whole(nodes, numbers) for _ in range(next(numbers))]
         without = [frozenset(_mask_to_nodes(nodes, next(numbers))) for _ in range(next(numbers))]
-        drift = None
+        drift = Drift(unknown=True)  # a keeper that is too old compares nothing
         if flags & HAS_DRIFT:
             drift = Drift(_decode_tags(numbers), _decode_tags(numbers), _decode_tags(numbers), bool(flags & DRIFT_UNKNOWN))
     except StopIteration:

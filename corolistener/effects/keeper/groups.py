@@ -1,4 +1,4 @@
-"""The CPG groups that a keeper looks at, and its connection to corosync."""
+"""The CPG groups of keepers and daemons, and a keeper's connection to corosync."""
 
 import contextlib
 import os
@@ -10,12 +10,11 @@ from corolistener.ids import NodeId
 KEEPERS = "corolistener-keepers"
 DAEMONS = "corolistener"
 MARKER = "corolistener-holds"
-"""A process that knows holds joins this group before it joins DAEMONS. Nothing is sent in it."""
+"""A process joins this group before it joins DAEMONS, or a keeper of 0.8.0 would stop holding. Nothing is sent in it."""
 
 
 class Connection:
-    """The keeper's membership in KEEPERS. All methods raise CsError. The constructor, `may_have_daemon_without_holds` and
-    `close` wait for corosync."""
+    """The keeper's membership in KEEPERS. All methods raise CsError. The constructor and `close` wait for corosync."""
 
     def __init__(self) -> None:
         self._handle = cpg.Cpg()
@@ -56,20 +55,3 @@ class Connection:
             self._handle.mcast(message)
             return True
         return False
-
-    def may_have_daemon_without_holds(self) -> bool:
-        """Return whether a daemon without holds may run in this ring.
-
-        corosync answers from its own list, which has every join that precedes the last delivered message. The daemons are read
-        first, so that a daemon that joins meanwhile is not taken for an older one. The second look does that for a leave.
-        """
-        try:
-            return bool(self._daemons_without_marker() and self._daemons_without_marker())
-        except TryAgain:
-            return True
-
-    def _daemons_without_marker(self) -> set[tuple[int, int]]:
-        return self._group_members(DAEMONS) - self._group_members(MARKER)
-
-    def _group_members(self, group: str) -> set[tuple[int, int]]:
-        return {(each.node, each.pid) for each in self._handle.membership(group)}

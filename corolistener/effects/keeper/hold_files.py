@@ -124,10 +124,9 @@ def write_report(run: str, report: HoldReport) -> None:
         "ring": report.ring,
         "heard_from": report.heard_from,
         "heard_upto": report.heard_upto,
-        "barred": report.barred,
+        "barred": False,  # 0.8.0 discards a report without this key, and ties a held host's VMs without `has_drift`
         "sightings": [
-            {"node": each.node, "after": each.after, "before": each.before, "has_drift": each.has_drift}
-            for each in report.sightings
+            {"node": each.node, "after": each.after, "before": each.before, "has_drift": True} for each in report.sightings
         ],
         "drifts": _drifts_to_json(report.drifts),
     }
@@ -137,6 +136,11 @@ def write_report(run: str, report: HoldReport) -> None:
 def read_report(run: str) -> HoldReport:
     """Return the last report of a keeper of this boot, or NO_REPORT."""
     return _parse_report(_read_intact_slot(run, REPORT))
+
+
+def is_report_unreadable(run: str) -> bool:
+    """Return whether the keeper has written a report that lacks a key, because that keeper is too old."""
+    return bool(_read_intact_slot(run, REPORT)) and read_report(run) is NO_REPORT
 
 
 def store_drifts(run: str, drifts: Drifts) -> None:
@@ -254,8 +258,7 @@ def _parse_report(text: bytes) -> HoldReport:
             heard_from=_parse_instant(fields["heard_from"]),
             heard_upto=_parse_instant(fields["heard_upto"]),
             sightings=tuple(map(_parse_sighting, fields["sightings"])),
-            barred=fields["barred"] is True,
-            drifts=_parse_drifts(fields.get("drifts", ())),
+            drifts=_parse_drifts(fields["drifts"]),
         )
     except UNREADABLE:
         return NO_REPORT
@@ -266,7 +269,6 @@ def _parse_sighting(fields: dict[str, Any]) -> Sighting:
         NodeId(int(fields["node"])),
         _parse_instant(fields["after"]),
         _parse_instant(fields["before"]),
-        fields.get("has_drift") is True,
     )
 
 

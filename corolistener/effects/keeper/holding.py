@@ -58,7 +58,7 @@ class Holding:
         _thread.start_new_thread(self._hold_forever, ())
 
     def load_permit(self) -> Permit | None:
-        """Read the permit. Remove it after an older daemon has taken over, because that daemon's leave removes the evidence."""
+        """Read the permit. Remove it after a daemon without holds has taken over, whose leave would remove the evidence."""
         permit = hold_files.read_permit(self.run)
         if permit is None and hold_files.has_old_daemon_taken_over(self.run):
             hold_files.remove_permit(self.run)
@@ -113,17 +113,15 @@ class Turns:
         self._notices = notices
         self._published: HoldReport = hold_files.read_report(holding.run)
         self._hold = Hold(connection.me, self._published)
-        self._mixed = connection.may_have_daemon_without_holds()
         self._unsent: Beat | None = None
         self._feed_at = 0
 
     def take_turn(self) -> int:
         """Take one turn, in the order that the rule demands. Return the ms until the next turn."""
         events = self._connection.receive_events()
-        self._check_for_old_daemons(events)
         read_at = files.now_ms()
         permit = self._holding.load_permit()
-        around = Surroundings(permit, self._mixed, self._holding.serving())
+        around = Surroundings(permit, self._holding.serving())
         now = _current_instant()
         self._hold.update_surroundings(around)
         self._hold.on_survey_result(self._holding.surveyor.latest_drift(), now)
@@ -135,15 +133,6 @@ class Turns:
         self._holding.surveyor.request_survey_and_store(self._hold.drift_to_survey(now), self._hold.report.drifts)
         self._notices.log_state_change(permit, self._hold.report, now)
         return self._ms_until_next_turn(now)
-
-    def _check_for_old_daemons(self, events: list[cpg.Value]) -> None:
-        """Ask corosync whether a daemon without holds may run in this ring. Ask only when a beat of this keeper is back,
-        because corosync hardly synchronises then (daemon/ring/synchronisation).
-
-        That is enough: an older daemon that joins later counts its timeouts from after the sending of that beat.
-        """
-        if any(isinstance(event, cpg.Delivered) and self._connection.is_own_process(event) for event in events):
-            self._mixed = self._connection.may_have_daemon_without_holds()
 
     def _on_cpg_event(self, event: cpg.Value, permit: Permit | None, now: Instant) -> None:
         if isinstance(event, cpg.RingChanged):

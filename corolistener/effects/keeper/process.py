@@ -59,7 +59,7 @@ class Watch:
             return LOOK_MS
         self.held = files.read_content(self.run, files.HELD) or self.held
         if self.held.endswith(b"}") and b'"kills"' not in self.held:
-            log_line("a daemon of an earlier release has taken over, and will not renew the deadline")
+            log_line("a daemon that is too old has taken over, and will not renew the deadline")
             self.met = self.deadline
             self._write_report(self.met)
             return LOOK_MS

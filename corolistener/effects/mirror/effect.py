@@ -9,17 +9,15 @@ from collections.abc import Awaitable, Callable
 from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
-from corolistener.effects.mirror import activity_log, names, run_files
+from corolistener.effects.mirror import names, run_files
 from corolistener.effects.mirror.pace import Pace
 from corolistener.effects.mirror.steps import Site, Steps
 from corolistener.effects.mirror.tools import Tools, mirror_error
 from corolistener.effects.mirror.watch import AGAIN_S, Watch
 from corolistener.errors import EffectError
 from corolistener.host import files
-from corolistener.host.drbd_kernel import is_drbd_9_loaded
 
 STUCK_S = 5.0
-LONGEST_PAUSE_S = 600.0
 
 
 class MirrorEffect:
@@ -33,7 +31,6 @@ class MirrorEffect:
         self._bug = bug
         self._lanes: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._inherited: set[str] = set()
-        self._small_logs: set[str] = set()
         self._tasks: list[asyncio.Task[None]] = []
 
     def open(self) -> None:
@@ -46,7 +43,6 @@ class MirrorEffect:
         except OSError as error:
             raise mirror_error(files.describe_error(error, names.RUN)) from None
         self._inherited = set(watch.records)
-        self._small_logs = set(watch.records)
         watching = (
             watch.post_listings_forever,
             watch.watch_drbd_events,
@@ -57,7 +53,6 @@ class MirrorEffect:
         tending = (
             self._retry_lost_handler_calls,
             self._adopt_inherited_resources,
-            self._enlarge_inherited_logs,
             self._pace.adjust_rates_forever,
             watch.idle_disks.keep_testing,
         )
@@ -126,39 +121,6 @@ class MirrorEffect:
             await self._watch.await_fresh_listing()
             await self._steps.adopt_resource(self._watch.records[name])
         self._inherited.discard(name)
-
-    async def _enlarge_inherited_logs(self) -> None:
-        """Try until each inherited mirror has the large activity log. No step waits for that.
-
-        A refused attempt may have emptied the log, which slows the guest down. So each refusal doubles the pause.
-        DRBD 9 also keeps the peer's writes in the log, and gets the large one only at its next attach.
-        """
-        pause_s = AGAIN_S
-        while self._small_logs and not is_drbd_9_loaded():
-            await asyncio.sleep(pause_s)
-            try:
-                await self._enlarge_logs_once()
-            except (EffectError, OSError):
-                pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
-
-    async def _enlarge_logs_once(self) -> None:
-        """Try each mirror that is ready for it. Raises the last EffectError or OSError."""
-        watch = self._watch
-        self._small_logs.intersection_update(watch.records)
-        ready = {name for name in self._small_logs if activity_log.may_be_emptied(watch.resource_state(name))}
-        if not ready:
-            return
-        self._small_logs -= await activity_log.find_large_logs(self._tools, self._small_logs)
-        failure: Exception | None = None
-        for name in sorted(ready & self._small_logs):
-            try:
-                async with self._lanes[MirrorStep.DISCONNECT.lane, name]:
-                    if name in watch.records:
-                        await activity_log.enlarge_if_safe(self._tools, watch, name)
-            except (EffectError, OSError) as error:
-                failure = error
-        if failure is not None:
-            raise failure
 
     async def _retry_lost_handler_calls(self) -> None:
         """Make DRBD call the handler again for each mirror that is stuck for STUCK_S, until cancelled. DRBD calls its handler

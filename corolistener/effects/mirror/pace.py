@@ -52,7 +52,6 @@ class Options(NamedTuple):
 
     rates: Rates
     buffers: int
-    log_extents: int
 
 
 class Wish(NamedTuple):
@@ -88,7 +87,7 @@ def parse_options(text: str) -> dict[str, Options]:
         values = {key.replace("-", "_"): int(value) for key, value in re.findall(r"(?<![\w-])([\w-]+)\s+(\d+)[ks]?;", body)}
         if values.keys() >= set(Rates._fields):
             rates = Rates(*(values[key] for key in Rates._fields))
-            found[name] = Options(rates, values.get("max_buffers", 0), values.get("al_extents", 0))
+            found[name] = Options(rates, values.get("max_buffers", 0))
     return found
 
 

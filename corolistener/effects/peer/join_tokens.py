@@ -24,7 +24,7 @@ def boottime_s() -> float:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A valid join token. The file has the fields in this order.
+    """A valid join token.
 
     - `uses`: the number of nodes that can still join with this token.
     - `adds`: True if a joining node is added to the nodelist, False if the node must already be listed.
@@ -36,8 +36,17 @@ class Token:
     adds: bool
 
 
-Stored = tuple[bytes, list[tuple[bytes, float, int, bool, bool]]]
-"""The scope, and a row for each token. The last column is unused, but 0.7.0 reads and writes it."""
+class Row(msgspec.Struct, array_like=True):
+    """A `Token` in the file. Further columns are ignored."""
+
+    secret: bytes
+    end_s: float
+    uses: int
+    adds: bool
+
+
+Stored = tuple[bytes, list[Row]]
+"""The scope, and a row for each token."""
 
 
 class Tokens:
@@ -62,7 +71,7 @@ class Tokens:
                 return
             stored_for, rows = msgspec.msgpack.decode(path.read_bytes(), type=Stored)
             if stored_for == scope():
-                self._valid = {wire.token_id(row[0]): Token(*row[:-1]) for row in rows}
+                self._valid = {wire.token_id(row.secret): Token(*msgspec.structs.astuple(row)) for row in rows}
 
     def create_token(self, adds: int = 0) -> str:
         """Create a token, which the operator copies to the new node.
@@ -110,7 +119,7 @@ class Tokens:
         except OSError:
             return False
         live = [each for each in self._valid.values() if self._clock_s() < each.end_s]
-        if rows := [(each.secret, each.end_s, each.uses, each.adds, False) for each in live]:
+        if rows := [Row(each.secret, each.end_s, each.uses, each.adds) for each in live]:
             with contextlib.suppress(OSError), open(self._path, "xb", opener=_open_with_private_mode) as file:
                 file.write(msgspec.msgpack.encode((self._scope(), rows)))
         return True

@@ -127,10 +127,11 @@ async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     size = (await device.write_then_read()).size
     if size < first:
         raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {first * CELL // 1024} KiB")
-    cells = range(min(size, first + layout.size))  # 0.2.0 does not know `diskless`, and must find no rest of a former disk
+    diskless = size < first + layout.size
+    cells = range(first if diskless else first + layout.size)
     image = await device.write_then_read(reads=[cells])
     image = await device.write_then_read([(index, EMPTY) for index in cells if image[index] != EMPTY], [cells])
-    if size < first + layout.size:
+    if diskless:
         await device.write_then_read([_encode_header_write(pool, PoolState.INIT, diskless=True)])
         return
     empty = Table(0, cluster.name)

@@ -6,19 +6,17 @@ libvirt waits for each call, and imports are most of a call's time. So an operat
 import sys
 from xml.etree import ElementTree
 
-from corolistener.integrations.libvirt_hook import owners, protection
+from corolistener.integrations.libvirt_hook import owners
 
 
 def main(operation: str, managed: str, record: str, libvirt: str, marks: str) -> None:
     """Do the work of one operation of the hook. Exits with `refusals.REFUSED` if that operation must fail.
 
     - `managed`: the list of managed VMs.
-    - `record`: the file in which a release up to 0.6.0 has noted this VM's mounts.
+    - `record`: unused. The hook of 0.8.0 passes it, and the package of 0.8.0 needs it.
     - `libvirt`: the directory of qemu.conf.
     - `marks`: the directory of the mirrors' marks.
     """
-    if operation == "release":
-        protection.unmount_recorded(record)
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
     match operation:
         case "start":

@@ -17,10 +17,8 @@ must delete it.
 import contextlib
 import os
 import stat
-import sys
 import syslog
 from collections.abc import Iterator
-from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corolistener.integrations.libvirt_hook import protection, refusals
@@ -32,22 +30,6 @@ from corolistener.integrations.libvirt_hook.sources import (
     paths_of_source,
     top_layer_sources,
 )
-
-
-def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "") -> None:
-    """The entry of an earlier release's hook, which stays installed until the next daemon starts. See `calls.main`."""
-    if operation == "release":
-        protection.unmount_recorded(record)
-        return
-    domain = ElementTree.parse(sys.stdin.buffer).getroot()
-    if operation == "start":
-        if marks:
-            from corolistener.integrations.libvirt_hook import formats
-
-            formats.refuse_harmful_qcow2_use(domain, libvirt, marks)
-        give_devices(domain, libvirt)
-    elif operation == "stopped":
-        protect_images(domain, managed, libvirt, record)
 
 
 def give_devices(domain: Element, libvirt: str) -> None:
@@ -64,8 +46,8 @@ def give_devices(domain: Element, libvirt: str) -> None:
                     os.chown(path, parse_uid_and_gid(label)[0], -1)
 
 
-def protect_images(domain: Element, managed: str, libvirt: str, record: str = "") -> None:
-    """Make the shared images of a VM read-only on this node. Only an earlier release's hook needs a `record`."""
+def protect_images(domain: Element, managed: str, libvirt: str) -> None:
+    """Make the shared images of a VM read-only on this node."""
     if not _libvirt_changes_owners(libvirt):
         return
     from corolistener.integrations.libvirt_hook import sharing
@@ -74,7 +56,7 @@ def protect_images(domain: Element, managed: str, libvirt: str, record: str = ""
     for path, label in dict(_images_given_to_root(domain, libvirt)).items():
         with _log_failure_and_continue(path):
             if sharing.is_shared(path, shared):
-                _protect_image(path, label, record)
+                _protect_image(path, label)
 
 
 def release_images(domain: Element, libvirt: str) -> None:
@@ -90,7 +72,7 @@ def _libvirt_changes_owners(libvirt: str) -> bool:
     return libvirt_conf.has_dynamic_ownership(f"{libvirt}/qemu.conf")
 
 
-def _protect_image(path: str, label: str, record: str) -> None:
+def _protect_image(path: str, label: str) -> None:
     """Mount a regular file read-only over itself, unless it is read-only already. Raises OSError, LookupError."""
     look = os.stat(path)
     if not stat.S_ISREG(look.st_mode):
@@ -101,8 +83,6 @@ def _protect_image(path: str, label: str, record: str) -> None:
     if look.st_uid == 0:  # libvirt has undone the labels of a start that failed while it set them
         with contextlib.suppress(PermissionError):
             os.chown(path, *parse_uid_and_gid(label))
-    if record:
-        protection.append_to_record(real, record)
     protection.mount_read_only(real)
 
 

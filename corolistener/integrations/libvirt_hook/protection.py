@@ -8,7 +8,6 @@ back (effects/vm/devices/owners). It also goes to root if a start or the target 
 owners. The hook then gives the image back when that instance has ended.
 """
 
-import contextlib
 import os
 from collections.abc import Iterable
 
@@ -55,23 +54,6 @@ def unmount_own_mounts(paths: Iterable[str]) -> None:
         while (mount := _mount_containing(real)).point == real and _has_our_mount_flags(mount):
             if not _try_unmount(real):
                 break
-
-
-def append_to_record(real: str, record: str) -> None:
-    """Add a file to the record, without which a hook up to 0.6.0 calls no release. Raises OSError."""
-    os.makedirs(os.path.dirname(record), exist_ok=True)
-    with open(record, "ab") as file:
-        file.write(os.fsencode(real) + b"\0")
-
-
-def unmount_recorded(record: str) -> None:
-    """Undo the mounts in a record, and delete it. Those of releases up to 0.6.0 lack our mark."""
-    with contextlib.suppress(FileNotFoundError), open(record, "rb") as file:
-        for real in map(os.fsdecode, file.read().split(b"\0")[:-1]):
-            mount = _mount_containing(real)
-            if mount.point == real and "ro" in mount.flags:
-                _try_unmount(real)
-        os.unlink(record)
 
 
 def _has_our_mount_flags(mount: tables.Mount) -> bool:

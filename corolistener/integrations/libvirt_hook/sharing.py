@@ -13,7 +13,7 @@ PRIVATE = "/var/lib/libvirt/qemu"
 
 
 def read_shared_directories(managed: str, libvirt: str) -> list[str] | None:
-    """Return the paths of the shared storages, or None if they are unknown: daemons up to 0.4.1 do not name them."""
+    """Return the paths of the shared storages, or None if they are unknown."""
     try:
         with open(os.path.join(os.path.dirname(managed), STORAGES), "rb") as file:
             storages = json.load(file)

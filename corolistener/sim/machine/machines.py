@@ -40,8 +40,6 @@ from corolistener.sim.machine import conffile
 from corolistener.sim.machine.conffile import Disk
 from corolistener.sim.machine.ledger_disk import Memory
 
-FIRST_LEVEL_WITH_HOLDS = 7
-
 
 @dataclass(slots=True)
 class Ailments:
@@ -87,8 +85,6 @@ class Machine:
     memory: Memory = field(default_factory=Memory)
     protocol: int = PROTOCOL
     """The highest protocol level that the installed version supports."""
-    keeper_lacks_drift: bool = False
-    """True if the keeper is still that of 0.5.0. A keeper outlives upgrades."""
     boot: int = 0
     powered: bool = False
     booting: bool = False
@@ -212,11 +208,6 @@ class Machine:
         self.address = self.service = self.primary = False
         self.locks.clear()
         self.kills, self.deadline = self.kills + 1, Instant(0)
-
-    @property
-    def knows_holds(self) -> bool:
-        """False if the installed version is older than 0.5.0. The keepers must then not hold."""
-        return self.protocol >= FIRST_LEVEL_WITH_HOLDS
 
 
 def execute_on_machine(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:

@@ -5,7 +5,6 @@ of their own, so that a seed draws the same faults with and without holds.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 
 from corolistener.core.model.hold.drift import Drift
@@ -54,14 +53,9 @@ class Holds:
             listener(ring, sender, beat.holds)
         for node in ring.nodes:
             if self.keepers[node].ring is ring:
-                self.keepers[node].inbox.append((sender, self._beat_as_received(beat, sender, node)))
+                self.keepers[node].inbox.append((sender, beat))
                 self.wake_keeper(node)
         return True
-
-    def _beat_as_received(self, beat: Beat, sender: NodeId, reader: NodeId) -> Beat:
-        """A keeper of 0.5.0 neither sends nor reads a drift."""
-        older = any(self.world.machines[node].keeper_lacks_drift for node in (sender, reader))
-        return replace(beat, drift=None) if older and sender != reader else beat
 
 
 class HoldingKeeper:
@@ -112,11 +106,7 @@ class HoldingKeeper:
     def _take_turn(self, hold: Hold) -> None:
         machine = self.machine
         now = self.world.clock(machine.id)
-        hold.update_surroundings(
-            Surroundings(
-                machine.permit, self._group_has_old_release(), bool(machine.deadline) and (machine.service or machine.primary)
-            )
-        )
+        hold.update_surroundings(Surroundings(machine.permit, bool(machine.deadline) and (machine.service or machine.primary)))
         before = hold.drift_to_survey(now)
         hold.on_survey_result(None if before is None else self.holds.survey(machine.id, before), now)
         for sender, beat in self.inbox:
@@ -132,10 +122,6 @@ class HoldingKeeper:
             self.holds.feed(machine.id)
         if (due := hold.next_beat_at()) is not None and due > now:
             self.schedule_turn(self.world.simulated_time_of(machine.id, due))
-
-    def _group_has_old_release(self) -> bool:
-        corosync = self.world.totem.nodes.get(self.machine.id)
-        return corosync is not None and any(not self.world.machines[node].knows_holds for node, _ in corosync.processes)
 
     def _track_corosync_and_ring(self, hold: Hold) -> None:
         corosync = self.world.totem.nodes.get(self.machine.id)

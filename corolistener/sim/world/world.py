@@ -96,8 +96,6 @@ class World(Nodes):
         serving.release_duties(self, node)
 
     def _on_daemon_started(self, daemon: Daemon) -> None:
-        if not daemon.machine.knows_holds:
-            daemon.machine.permit = None
         if not daemon.machine.keeper:
             self.keepers[daemon.machine.id].report_to_daemon()
         serving.schedule_probe(self, daemon.machine.id)

@@ -43,10 +43,10 @@ def test_an_administrators_value_is_reported_and_kept(conf):
     assert (conf.read_text(), levels()) == ("dynamic_ownership = 0\n", ["note"])
 
 
-def test_the_default_is_an_error_with_the_hook_of_an_earlier_release(conf):
+def test_the_default_is_an_error_with_a_hook_that_is_too_old(conf):
     hook = conf.parent / "hooks/qemu.d/corolistener"
     hook.parent.mkdir(parents=True)
-    hook.write_text("#!/bin/sh\n")
+    hook.write_text("#!/bin/sh\nowners stopped\n")
     hook.chmod(0o755)
     assert levels() == ["error"]
 

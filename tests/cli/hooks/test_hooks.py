@@ -13,11 +13,10 @@ from broken_programs import FILTERS, break_programs, in_each_way
 from daemon.serving import Told
 
 from cli.conftest import Type
-from corolistener.cli.hooks import hooks, vmmanager_link
+from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.hooks.hooks import MARK
 from corolistener.effects.vm.domain_xml import exclusively_written_disks
 from corolistener.effects.vm.managed_list import NAME, write_managed_list
-from corolistener.effects.vm.settings import GIVES, PROTECTS
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.ids import VmName
 
@@ -338,16 +337,6 @@ def test_one_of_another_version_is_replaced(typed: Type, libvirt: Path) -> None:
     assert (got.status, "outdated" in got.out) == (1, True)
     assert typed("hooks", "install", *words) == (0, f"wrote {place}\n", "")
     assert typed("hooks", "status", *words).status == 0
-
-
-def test_a_daemon_renews_only_the_hook_of_an_earlier_release(hook: Path, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hooks, "DIRECTORY", str(hook.parents[1]))
-    current = hook.read_text()
-    assert all(text in current for text in (GIVES, PROTECTS)), "`check` looks for them"
-    for found, left in ((current.replace(hooks.CURRENT, "earlier"), current), (f"{current}# edited", f"{current}# edited")):
-        hook.write_text(found)
-        hooks.update_outdated_hook(str(root / "corolistener.toml"))
-        assert hook.read_text() == left
 
 
 @pytest.mark.parametrize("content", [b"#!/bin/sh\nexit 0\n", b"", b"\x7fELF\xff\xfe"])

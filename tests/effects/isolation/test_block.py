@@ -101,15 +101,3 @@ block.add_rule(NAS)
 kernel.send(b"old")
 assert not select.select([served], [], [], 0.5)[0]
 """)
-
-
-def test_the_block_of_an_earlier_release_is_removed():
-    play("""
-before = subprocess.check_output(["ip", "rule"])
-for renewed in (False, True):
-    sh("ip rule add priority 1 iif lo to 192.0.2.10 ipproto 6 sport 665-65534 dport 2049 unreachable protocol kernel")
-    if renewed:
-        block.add_rule(NAS)
-    block.remove_rule(NAS)
-    assert subprocess.check_output(["ip", "rule"]) == before
-""")

@@ -26,11 +26,10 @@ REPORT = HoldReport(
     heard_from=6,
     heard_upto=7,
     sightings=(Sighting(2, 8, 9),),
-    barred=True,
 )
 REPORT_TEXT = (
     b'{"until":1,"lease_ms":2,"leased_until":3,"serves_until":4,"ring":5,"heard_from":6,"heard_upto":7,"barred":true,'
-    b'"sightings":[{"node":2,"after":8,"before":9,"later":1}],"later":1}'
+    b'"sightings":[{"node":2,"after":8,"before":9,"later":1}],"drifts":[],"later":1}'
 )
 
 
@@ -54,6 +53,12 @@ def test_the_keys_never_change_and_later_keys_are_ignored(run: str) -> None:
     Path(run, "hold/permit").write_bytes(line(PERMIT_TEXT))
     Path(run, "hold/report").write_bytes(line(REPORT_TEXT))
     assert both(run) == (PERMIT, REPORT)
+
+
+def test_the_report_of_a_keeper_that_is_too_old_is_not_used(run: str) -> None:
+    assert not hold_files.is_report_unreadable(run)
+    Path(run, "hold/report").write_bytes(line(REPORT_TEXT.replace(b'"drifts":[],', b"")))
+    assert (hold_files.read_report(run), hold_files.is_report_unreadable(run)) == (HoldReport(), True)
 
 
 def test_the_keys_of_the_last_feed_never_change(run: str) -> None:

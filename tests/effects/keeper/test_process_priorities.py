@@ -71,11 +71,3 @@ def test_so_are_those_of_systemds_keeper_but_not_its_hooks(here, supervised) -> 
 
 def test_the_holder_is_above_the_daemon(device) -> None:
     assert priorities(holder_of(device)) == {ABOVE_DAEMON}
-
-
-def test_a_new_daemon_raises_the_holder_of_an_earlier_release(here, device) -> None:
-    os.sched_setscheduler(holder_of(device), os.SCHED_RR, os.sched_param(realtime.PRIORITY))
-    descriptors = os.listdir("/proc/self/fd")
-    Holder(str(here)).hold_descriptor(device)
-    assert priorities(holder_of(device)) == {ABOVE_DAEMON}
-    assert os.listdir("/proc/self/fd") == descriptors, "a copy would keep the device busy after a disarm"

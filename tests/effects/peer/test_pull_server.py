@@ -532,7 +532,7 @@ def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(t
     assert started().find_valid(wire.token_id(late)) is None
 
 
-def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
+def test_further_columns_in_the_file_of_tokens_are_ignored(tmp_path: Path) -> None:
     path = tmp_path / "join-tokens"
     token = wire.new_token()
     path.write_bytes(msgspec.msgpack.encode([b"scope", [[token, 2000.0, 2, True, True]]]))
@@ -540,7 +540,7 @@ def test_the_file_of_tokens_has_the_form_of_0_7_0(tmp_path: Path) -> None:
     tokens = Tokens(lambda: 1000.0)
     tokens.load_and_persist_in(path, lambda: b"scope")
     assert tokens.spend(wire.token_id(token))
-    assert msgspec.msgpack.decode(path.read_bytes()) == [b"scope", [[token, 2000.0, 1, True, False]]]
+    assert msgspec.msgpack.decode(path.read_bytes()) == [b"scope", [[token, 2000.0, 1, True]]]
 
 
 def test_a_token_serves_only_a_join(asking):

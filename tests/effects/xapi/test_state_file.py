@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model.xapi import HostSlot, Pool, PoolState
-from corolistener.effects.disk.layout import TITLE, Layout, parse_header
+from corolistener.effects.disk.layout import Layout, parse_header
 from corolistener.effects.xapi import state_file
 from corolistener.errors import EffectError
 from corolistener.host.rawdevice import CELL, RawDevice, seal_cell
@@ -58,16 +58,6 @@ def test_a_host_that_sees_a_larger_file_finds_no_disk_either(path, device):
     path.write_bytes(path.read_bytes() + bytes(SIZE))
     asyncio.run(state_file.set_pool_state(device, pool, PoolState.ACTIVE))
     assert asyncio.run(state_file.read_and_update_slot(device, pool)).diskless
-
-
-def test_no_rest_of_a_former_disk_stays_for_release_0_2_0(path, device):
-    path.write_bytes(bytes(2 * SIZE))
-    initialized(device, 10)
-    path.write_bytes(path.read_bytes()[:SIZE])
-    assert TITLE in path.read_bytes()
-    with contextlib.closing(RawDevice(str(path), "shared", 60)) as anew:
-        initialized(anew, 10)
-    assert not any(path.read_bytes()[CELL:])
 
 
 def test_the_header_of_release_0_2_0_means_that_there_is_a_disk(path, device):

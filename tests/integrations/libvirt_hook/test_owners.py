@@ -59,7 +59,7 @@ class Host:
     def call(self, operation, body=""):
         self.monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(self.xml(body))))
         root = str(self.root)
-        calls.main(operation, f"{root}/{managed_list.NAME}", f"{root}/protected/web.mounts", root, root)
+        calls.main(operation, f"{root}/{managed_list.NAME}", "", root, root)
 
     def protected(self):
         return sorted(map(os.path.basename, self.mounts))

@@ -9,13 +9,12 @@ import pytest
 from broken_programs import FILTERS, break_programs, in_each_way
 from effects.conftest import in_mounts_of_its_own
 from gate import TESTS
+from released.trees import oldest_member
 
 from corolistener.host import kernel
 from corolistener.host.mounts import tables
 from corolistener.integrations.libvirt_hook import protection
 
-EARLIER = "bd1d9186"
-"""The commit of 0.6.0, which noted its mounts in /run."""
 FILL = {
     "blocks": "yes 2>&1 >/run/log | grep -q 'No space'",
     "inodes": "touch $(seq -f /run/%g 64) 2>&1 | grep -c 'No space'",
@@ -40,9 +39,9 @@ def host(machine):
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory):
-    """The hook and the package of 0.6.0."""
+    """The hook and the package of the previous release."""
     top = tmp_path_factory.mktemp("earlier")
-    words = ["git", "archive", EARLIER, "corolistener", "vmmgr_hooks"]
+    words = ["git", "archive", oldest_member(), "corolistener", "vmmgr_hooks"]
     archive = subprocess.run(words, cwd=TESTS.parent, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip("this checkout lacks the history")
@@ -130,21 +129,13 @@ def test_a_python_that_protects_nothing_is_logged(host):
 
 @pytest.mark.parametrize("at_release", [True, False], ids=["all along", "until the release"])
 @pytest.mark.parametrize("parts", ["program", "PACKAGE", "program PACKAGE"])
-def test_parts_of_an_earlier_release_leave_nothing_behind(host, earlier, parts, at_release):
+def test_parts_of_the_previous_release_leave_nothing_behind(host, earlier, parts, at_release):
     old = {part: earlier[part] for part in parts.split()}
     host.hook("stopped", disk("a"), **old)
     assert mounts(host) == ["a"]
     host.hook("release", disk("a"), **(old if at_release else {}))
     assert not mounts(host)
-    assert not list(host.path("/run/corolistener/protected").iterdir())
-
-
-@pytest.mark.parametrize("lacking", FILL)
-def test_an_earlier_hook_gets_no_mount_that_it_would_never_release(host, earlier, lacking):
-    host.sh(FILL[lacking])
-    host.hook("stopped", disk("a"), program=earlier["program"])
-    assert not mounts(host)
-    assert "No space left" in host.logged()[0]
+    assert not host.logged()
 
 
 def test_a_stop_and_its_release_import_only_what_they_need(machine):

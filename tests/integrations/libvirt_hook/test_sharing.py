@@ -25,7 +25,7 @@ def test_a_file_is_shared_under_each_of_its_names(tmp_path_factory, name):
         assert not is_shared(state, f"{share}2/web.img")
 
 
-def test_with_the_list_of_an_earlier_release_only_libvirts_own_files_are_local(tmp_path):
+def test_without_a_list_of_storages_only_libvirts_own_files_are_local(tmp_path):
     managed_list.write_managed_list(str(tmp_path), ["web"])
     assert is_shared(tmp_path, "/srv/vms/web.img")
     assert not is_shared(tmp_path, "/var/lib/libvirt/qemu/nvram/web_VARS.fd")

@@ -1,9 +1,7 @@
 """What users do with libvirt on a held host, and which VMs fail over afterwards (safety rule 51)."""
 
 import contextlib
-import os
 import shutil
-import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +12,7 @@ from lab.fencing.test_hold import FENCING, holds, keepers, lose_daemons, whole
 from lab.install.test_everyday import shell
 from lab.machine import SHARED
 from lab.node import Node
+from lab.stories import status
 from lab.uefi_guest import with_uefi
 from lab.vm_stories import Vms, vms
 from lab.vms.test_belongings import VARIABLES, furnish, holder, shown, start, xml_of
@@ -21,7 +20,6 @@ from lab.waiting import stays, wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
 
-WITHOUT_DRIFT = "55baad7c"
 SNAPSHOT = "virsh snapshot-create-as {0} {1} --disk-only --no-metadata"
 CHANGES = {
     "overlay": SNAPSHOT.format("overlay", "nightly"),
@@ -121,28 +119,29 @@ def test_each_kind_of_change_ties_its_vm_and_no_other() -> None:
 
 
 @pytest.mark.long
-def test_an_older_keeper_holds_beside_newer_ones_and_its_vms_wait() -> None:
-    release = tree(WITHOUT_DRIFT) or pytest.skip("this checkout lacks the release")
-    with cluster("db", release=release) as made:
+@pytest.mark.parametrize("previous", ["keepers", "daemons"])
+def test_the_keepers_of_one_release_hold_beside_the_daemons_of_the_other(previous: str) -> None:
+    """The changed VM waits, and the other one fails over. So the daemons have read the keepers' whole reports."""
+    release = tree(oldest_member()) or pytest.skip("this checkout lacks the release")
+    with cluster("web", "db", release=release if previous == "keepers" else None) as made:
         n1, _, n3 = made.on
-        older = keepers(n3)
-        for next_release in (tree(oldest_member()), None):
-            for node in made.on:
-                node.cli("prepare-restart")
-                node.stop_daemon()
-                if node is not n3 and next_release is None:
-                    os.kill(*keepers(node), signal.SIGKILL)
-                node.release = next_release
-                node.start_daemon()
-                whole(made)
-        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
+        before = list(map(keepers, made.on))
+        for node in made.on:
+            node.cli("prepare-restart")
+            node.stop_daemon()
+            node.release = release if previous == "daemons" else None
+            node.start_daemon()
+            whole(made)
+        wait_for(lambda: all(status(node).get("hold") == "ready" for node in made.on), "every daemon sees its hold")
+        assert "keeper is too old" not in n3.cli("check", check=False).stdout
         lose_daemons(n3)
-        await_tie(n1, "db")
-        stays(lambda: holds(n3) and keepers(n3) == older, "the older keeper holds", 10)
-        n3.start_daemon()
-        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
+        shell(n3, SNAPSHOT.format("web", "nightly"))
+        await_tie(n1, "web")
+        stays(lambda: holds(n3) and not shown(n1, "db")["bound"], "n3 is held, and db is not tied", 10)
+        assert list(map(keepers, made.on)) == before
         n3.power_off()
         holder(made, "db")
+        assert shown(n1, "web")["why"] == "disks"
 
 
 @pytest.mark.long

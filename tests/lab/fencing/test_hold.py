@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from released.trees import tree
 
 from corolistener.effects.keeper import files
 from lab import disk, postgres
@@ -27,7 +26,6 @@ TIMERS = {"token": 2000, "coefficient": 0}
 FENCING = {"agent": None, "watchdog_timeout_ms": 6000}
 BEYOND_S = 14
 """Longer than lease + the watchdog's timeout + margin."""
-WITHOUT_HOLDS = "6189e54a"
 HELD = "are held: repair the daemon, do not reboot"
 QUEUES_KIB = 3 * 1028
 """corosync's three queues of a connection. Their pages appear in the keeper one by one."""
@@ -187,26 +185,6 @@ def test_the_shared_setting_limits_the_hold() -> None:
         lose_daemons(n3)
         made.runs_on("db", n1, n2)
         assert n3.dog.bitten
-
-
-def test_a_daemon_without_holds_ends_the_hold_of_another_node() -> None:
-    """Such daemons are the majority, and would start the VM without waiting for the hold."""
-    release = tree(WITHOUT_HOLDS) or pytest.skip("this checkout lacks the release")
-    with cluster() as made:
-        n1, n2, n3 = made.cluster.nodes
-        n1.cli("settings", "set", "fencing.hold_s=3600")
-        lose_daemons(n3)
-        n3.harmed = True
-        for node in (n1, n2):
-            node.cli("prepare-restart")
-            node.stop_daemon()
-        for node in (n1, n2):
-            node.release = release
-            node.start_daemon()
-        made.runs_on("db", n1, n2)
-        assert n3.dog.bitten
-        assert not n1.path("/run/corolistener/hold/permit").exists()
-        assert made.witness.starts("web") == 1
 
 
 def test_the_database_moves_while_its_node_is_held() -> None:

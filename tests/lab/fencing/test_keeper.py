@@ -83,24 +83,6 @@ def play(node, probe):
     daemon.run("keeper._child.kill(); Holder(run).stop()")
 
 
-def test_an_older_daemon_bars_this_keeper_and_the_next(play):
-    play("""
-marker = joined(groups.MARKER)
-daemon = joined(groups.DAEMONS)
-assert renews()
-marker.close()
-until(lambda: not daemon.membership(groups.MARKER))
-assert not renews()
-keeper.set_permit(replace(permit, voters=voters(1, 2, 3)))
-keeper._child.kill()
-keeper._child.wait()
-daemon.close()
-keeper.open()
-beats()
-assert report().barred, "the older daemon may be on an absent node"
-""")
-
-
 def test_an_older_daemon_on_this_node_voids_the_permit_for_good(play):
     play("""
 held.write_text("{}")

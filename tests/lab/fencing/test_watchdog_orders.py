@@ -5,7 +5,6 @@ The units are the shipped ones, under a real systemd. The guest's kernel reports
 
 import itertools
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -38,24 +37,6 @@ def test_every_order(fault, monkeypatch):
     monkeypatch.setattr(kernel_guest, "LIMIT_S", 1800)
     told = play(*(f"play {fault} {order}" for order in ORDERS))
     assert told.lines == [f"{order}: touched=0 active" for order in ORDERS], told.console
-
-
-def test_from_and_to_a_release_without_a_holder():
-    """The first line is the control. The real program fails in this guest, which has no settings."""
-    disarm = "import fcntl, struct; fcntl.ioctl(3, 0x80045704, struct.pack('i', 1)); raise SystemExit(78)"
-    told = play(
-        "begin earlier; daemon_exits_78; step_stop; report 'no holder'",
-        f"begin earlier; runs exec {Path(sys.executable).with_name('corolistener')} --config /missing run",
-        "step_upgrade; await_holder; step_stop; step_kill; report 'failed upgrade'",
-        f'begin; echo "{disarm}" >/run/disarm; runs exec $python -S /run/disarm; step_upgrade; await_failure',
-        "while pgrep -x watchdog-holder; do sleep 0.2; done",
-        "begin earlier; report 'armed again after a downgrade'",
-    )
-    assert told.lines == [
-        "no holder: touched=1 active",
-        "failed upgrade: touched=0 active",
-        "armed again after a downgrade: touched=0 active",
-    ], told.console
 
 
 def test_the_holder_does_not_delay_a_shutdown():

@@ -46,29 +46,22 @@ class Permit:
 
 @dataclass(frozen=True, slots=True)
 class Beat:
-    """A keeper's message. `ring`: the ring's sequence number. `holds`: the sender asks to prolong its hold.
-
-    `drift` is None from a keeper of 0.5.0.
-    """
+    """A keeper's message. `ring`: the ring's sequence number. `holds`: the sender asks to prolong its hold."""
 
     ring: int
     sent_at: Instant
     holds: bool
     voters: Voters
-    drift: Drift | None = None
+    drift: Drift = NO_DRIFT
 
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """The last beat in this ring by which another node has asked to hold. It was made between `after` and `before`.
-
-    `has_drift` is False if its sender or this keeper is of 0.5.0.
-    """
+    """The last beat in this ring by which another node has asked to hold. It was made between `after` and `before`."""
 
     node: NodeId
     after: Instant
     before: Instant
-    has_drift: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +71,6 @@ class HoldReport:
     - `until`: the end of this node's hold, computed with `lease_ms`; NEVER if it has not begun, or was ended early.
     - `leased_until`, `serves_until`: the newest times of all permits.
     - `heard_from`, `heard_upto`: the keeper has heard every beat that `ring` has carried between these times.
-    - `barred`: a daemon of a release without holds may still run somewhere, so the keeper renews and confirms nothing.
     - `drifts`: the last known drift of each node that has one, this node included. They outlast rings and boots.
     """
 
@@ -90,7 +82,6 @@ class HoldReport:
     heard_from: Instant = NEVER
     heard_upto: Instant = NEVER
     sightings: tuple[Sighting, ...] = ()
-    barred: bool = False
     drifts: Drifts = ()
 
     def drift_of(self, node: NodeId) -> Drift:

@@ -9,7 +9,7 @@ can act. Once hold and lease have both lapsed, only a daemon's new lease begins 
 The keeper's process and the simulator drive `Hold` in turns. The order within a turn is part of the invariant:
 
 1. Fetch corosync's events.
-2. Read the permit, the daemons' group and the service's state, and then the clock. Pass them to `update_surroundings`.
+2. Read the permit and the service's state, and then the clock. Pass them to `update_surroundings`.
    Pass the result of the last `drift_to_survey` to `on_survey_result`.
 3. Pass the events to `on_new_ring` and `on_beat_delivered`, in their order.
 4. Send what `take_due_beat` returns, publish `report`, and feed the watchdog if `may_feed_watchdog` allows it at that moment.
@@ -31,8 +31,6 @@ from corolistener.core.model.hold.records import (
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MOST = 4
-CERTAIN_BEATS = 2
-"""The bar changes after this many beats in a row. A newer daemon looks older for a moment while it exits."""
 UNATTENDED_BEATS = 3
 """The VMs are unattended once the daemon has not renewed its lease for this number of beats."""
 TRIPS = 3
@@ -45,13 +43,11 @@ CATCH_UP_MS = 30_000
 class Surroundings:
     """What the keeper finds on its host.
 
-    - `permit`: None if no daemon of this boot has written one, or if a daemon of a release without holds has run since.
-    - `mixed`: a daemon of such a release runs in this ring. It would not wait for a hold.
+    - `permit`: None if no daemon of this boot has written one, or if it is void.
     - `serving`: the service may run here: it has a deadline, and no kill has succeeded.
     """
 
     permit: Permit | None = None
-    mixed: bool = False
     serving: bool = False
 
 
@@ -64,7 +60,6 @@ class Listening:
     - `probe_at`, `probe_ms`: when the next probe is due, and its back-off.
     - `unconfirmed`: for each such beat that asks to hold, the keepers that were heard from then on, with their voters.
     - `marks`: for each other keeper, `heard_upto` at its last beat. It asks to hold again only when that one is back.
-    - `contrary`: the number of this node's last beats that speak for a change of the bar.
     """
 
     ring: int = 0
@@ -78,7 +73,6 @@ class Listening:
     unconfirmed: dict[Instant, dict[NodeId, Voters]] = field(default_factory=dict)
     marks: dict[NodeId, Instant] = field(default_factory=dict)
     sightings: dict[NodeId, Sighting] = field(default_factory=dict)
-    contrary: int = 0
 
     @property
     def waits(self) -> bool:
@@ -98,7 +92,6 @@ class Hold:
         self._serves_until = report.serves_until
         self._around = Surroundings()
         self._beats = Listening()
-        self._barred = report.barred
         self._drifts = dict(report.drifts)
         self._attended_since: Instant | None = None
 
@@ -169,8 +162,7 @@ class Hold:
         self._beats.next_at = Instant(now + permit.beat_ms)
         self._beats.probe_at = Instant(now + permit.lease_ms // TRIPS)
         self._beats.probe_ms = 2 * permit.beat_ms
-        voters = Voters() if self._barred else permit.voters
-        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters, self._drift)
+        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), permit.voters, self._drift)
         return self._beats.in_flight
 
     def on_beat_delivered(self, node: NodeId, beat: Beat, now: Instant) -> None:
@@ -231,43 +223,20 @@ class Hold:
         if node not in beats.marks:
             beats.next_at = now  # a change of the ring has used most of that node's hold
         if beat.holds:
-            beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now, has_drift=beat.drift is not None)
-        self._record_drift(node, beat.drift or NO_DRIFT)
+            beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now)
+        self._record_drift(node, beat.drift)
         beats.marks[node] = beats.heard_upto
 
     def _on_own_beat_returned(self, beat: Beat, now: Instant) -> None:
         beats = self._beats
         beats.in_flight = None
         beats.heard_upto = beat.sent_at
-        self._update_older_daemon_bar()
         if beat.holds and self._may_renew(now):
             beats.unconfirmed[beat.sent_at] = {}
         if len(beats.unconfirmed) > UNCONFIRMED_MOST:
             del beats.unconfirmed[min(beats.unconfirmed)]
         if list(beats.unconfirmed) != [beat.sent_at]:
             self._rebuild_report()  # otherwise the renewal does, so that the daemon reads one report for each beat
-
-    def _update_older_daemon_bar(self) -> None:
-        """Bar all holds after an older daemon, until the keepers of all nodes are in one ring without such a daemon.
-
-        It may be stalled outside the ring meanwhile, with its timeouts running.
-        """
-        beats = self._beats
-        changes = self._are_all_keepers_newer() if self._barred else self._around.mixed
-        if not changes:
-            beats.contrary = 0
-            return
-        beats.contrary += 1
-        if beats.contrary == CERTAIN_BEATS:
-            beats.contrary = 0
-            self._barred = not self._barred
-
-    def _are_all_keepers_newer(self) -> bool:
-        permit = self._around.permit
-        if permit is None or not permit.voters.wholes or self._around.mixed:
-            return False
-        heard = {self.me, *self._beats.marks}
-        return all(whole.nodes <= heard for whole in permit.voters.wholes)
 
     def _renew_from_confirmed_beats(self, now: Instant) -> None:
         unconfirmed = self._beats.unconfirmed
@@ -280,7 +249,7 @@ class Hold:
 
     def _may_renew(self, now: Instant) -> bool:
         permit = self._around.permit
-        if permit is None or self._around.mixed or self._barred or self._service_overruns(now):
+        if permit is None or self._service_overruns(now):
             return False
         if permit.most_ms is not None and now >= self._leased_until + permit.most_ms:
             return False
@@ -307,7 +276,6 @@ class Hold:
             heard_from=self._beats.heard_from,
             heard_upto=self._beats.heard_upto,
             sightings=tuple(self._beats.sightings.values()),
-            barred=self._barred,
             drifts=self.report.drifts,
         )
 

@@ -71,7 +71,6 @@ def test_a_beat_of_another_ring_confirms_nothing(hold):
 @pytest.mark.parametrize(
     "around",
     [
-        Surroundings(PERMIT, mixed=True),
         Surroundings(replace(PERMIT, most_ms=1000)),
         Surroundings(replace(PERMIT, serves_until=6000), serving=True),
     ],
@@ -80,39 +79,6 @@ def test_what_prevents_a_renewal(hold, around):
     hold.update_surroundings(around)
     beat(hold, 6000)
     assert hold.report.until == 9000
-
-
-@pytest.mark.parametrize(("seen_at", "until"), [([4500], 11_000), ([4500, 5000], 9000)])
-def test_an_older_daemon_ends_the_hold_even_if_it_vanishes(hold, seen_at, until):
-    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
-    for at in seen_at:
-        beat(hold, at)
-    hold.update_surroundings(Surroundings(PERMIT))
-    beat(hold, 6000)
-    assert hold.report.until == until
-
-
-def test_the_bar_outlasts_keepers_and_leases_until_all_nodes_are_heard(hold):
-    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
-    beat(hold, 4500)
-    beat(hold, 5000)
-    hold = Hold(1, hold.report)
-    hold.update_surroundings(Surroundings(replace(PERMIT, leased_until=95_000)))
-    hold.on_new_ring(RING, 90_000)
-    for at in (90_000, 90_500, 91_000):
-        beat(hold, at)
-    assert not hold.may_feed_watchdog(91_000)
-    hold.on_beat_delivered(3, Beat(RING, 0, False, Voters()), 91_000)
-    for at in (91_500, 92_000, 92_500):
-        beat(hold, at)
-    assert hold.may_feed_watchdog(92_500)
-
-
-def test_a_barred_keeper_confirms_no_other_node(hold):
-    hold.update_surroundings(Surroundings(PERMIT, mixed=True))
-    beat(hold, 4500)
-    beat(hold, 5000)
-    assert confirming_keepers({1: hold.take_due_beat(5500).voters, 2: THREE}) == set()
 
 
 def test_a_service_that_overruns_ends_the_feeds_at_once(hold):
