@@ -100,7 +100,6 @@ class Ledger(TypedDict):
     stored: Annotated[str, "The version on this node's disk, which survives a loss of power."]
     open: Annotated[bool, "Whether the members agree on the ledger. It can change only if they do."]
     committed: Annotated[bool, "Whether a majority has this version on disk."]
-    stable: Annotated[bool, "The same as ledger.committed."]
     placements: Annotated[int, "Number of VM placements in the ledger."]
     doubt: Annotated[str | None, "Why this node's ledger may lack committed changes. Null if it is complete."]
     waits: Annotated[str | None, "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."]
@@ -260,7 +259,7 @@ class NodeFinding(TypedDict):
 class Health(TypedDict):
     """What works in the cluster, as the members report it."""
 
-    duties: Annotated[list[Duty], "The duties of the master. Empty if no master acts, or if it runs an earlier release."]
+    duties: Annotated[list[Duty], "The duties of the master. Empty if no master acts."]
     paused_by: Annotated[str | None, "Who has paused the repairs of service and database. Null if they are not paused."]
     uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
     firewalls: Annotated[list[BlockedBridge], "Bridges of VMs whose packets a member's firewall drops."]
@@ -372,7 +371,7 @@ class Status(TypedDict):
     owed: Annotated[list[Debt], "Lost nodes that may still run VMs."]
     proven: Annotated[list[Proven], "Nodes that are proven to run nothing."]
     alone: Annotated[str | None, "What one of two nodes waits for before it goes on alone, and what to do. Otherwise null."]
-    verdict: NotRequired[Annotated[Verdict, "Whether this side may act. An older daemon does not report it."]]
+    verdict: Annotated[Verdict, "Whether this side may act."]
     foreign: Annotated[str | None, "Why the running corosync does not match corosync.conf, and what to do. Null if it matches."]
     unusable: Annotated[str | None, "Why the settings file cannot be used. The daemon then uses the last good settings."]
     hook: Annotated[
@@ -390,7 +389,7 @@ class Status(TypedDict):
     mirrors: NotRequired[Annotated[list[MirroredDisk], "The mirrored disks. Missing if there are none."]]
     mirror_groups: NotRequired[Annotated[list[MirrorGroup], "The members' volume groups for mirrors. Missing without any."]]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
-    watchdog: NotRequired[Annotated[Watchdog, "An older daemon does not report it."]]
+    watchdog: Annotated[Watchdog, "This node's watchdog."]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
     reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]
     last_reset: NotRequired[Annotated[LastReset, "Missing unless the watchdog is known to have ended the last boot."]]

@@ -104,12 +104,6 @@ class Namesake(TypedDict):
     uuid: Annotated[str, "The UUID of that VM."]
 
 
-class Copy(Instance):
-    """An instance, with the key names of the first release."""
-
-    stray: Annotated[bool, "The same as instances[].rogue."]
-
-
 class Volume(TypedDict):
     """A volume that is active only where its VM runs."""
 
@@ -206,7 +200,6 @@ class Vm(Wishes, Mirrored):
     troubles: Annotated[list[Trouble], "What nodes report about failures of the VM."]
     instances: Annotated[list[Instance], "The instances of the VM that members report."]
     others: Annotated[list[Namesake], "Other VMs that have the same name."]
-    copies: Annotated[list[Copy], "The same as instances."]
 
 
 class Unmanaged(TypedDict):
@@ -229,7 +222,7 @@ class Unprotected(TypedDict):
 
     node: Annotated[int, "Id of the node."]
     count: Annotated[int, "Number of these VMs, as far as they are known."]
-    vms: Annotated[list[UnprotectedVm], "The first 20 of them. A node with 0.7.0 may name fewer."]
+    vms: Annotated[list[UnprotectedVm], "The first 20 of them."]
     unknown: Annotated[str, "Why the node may run more of them, or an empty string.", "text.vm_text.UNKNOWN_VMS"]
 
 

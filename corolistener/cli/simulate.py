@@ -23,7 +23,7 @@ from corolistener.sim.runs import seeds
 from corolistener.sim.runs.script import Block, Teller, parse, shown
 from corolistener.sim.world.world import World
 from corolistener.text.render import REASON
-from corolistener.wire import former, redact
+from corolistener.wire import redact
 
 NODES_LEAST, NODES_MOST = 2, 30
 HOURS_MOST = 24.0
@@ -210,15 +210,15 @@ def _play_block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
         teller.print_verdict(False, f"{path}:{block.line}: {broken}")
     elif block.expects and _normalize_output(lines) != _normalize_output(block.output):
         teller.print_verdict(False, f"{path}:{block.line}: the output differs from the scenario")
-        for line in _diff_lines(former.with_present_names(block.output), lines):
+        for line in _diff_lines(block.output, lines):
             teller.print_line(line)
         return False
     return not broken
 
 
 def _normalize_output(lines: list[str]) -> list[str]:
-    """Return the lines with the present names. Adjacent placements are sorted, because chance decides their order."""
-    runs = groupby(former.with_present_names(lines), lambda line: " vm-placed " in line)
+    """Sort adjacent placements, because chance decides their order."""
+    runs = groupby(lines, lambda line: " vm-placed " in line)
     return [line for placed, run in runs for line in (sorted(run) if placed else run)]
 
 

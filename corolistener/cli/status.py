@@ -110,8 +110,7 @@ def internal_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield from _disk_facts(status)
     yield "role", _describe_role(status, names)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
-    if "watchdog" in status:
-        yield "watchdog", watchdog_text.status_line(status["watchdog"])
+    yield "watchdog", watchdog_text.status_line(status["watchdog"])
     if "hold" in status:
         yield "hold", render.describe(hold_text.OWN, status["hold"])
     if status["address"] is None:

@@ -85,7 +85,6 @@ CAUSES = {
     "vms-cut-off": Effects(NO_ROOM),
     "uplink-down": Effects(NO_ROOM),
     "cannot-be-master": Effects(NO_SUCCESSOR | {"no-master"}),
-    "mirror-old-member": Effects({"mirror-frozen"}),
     "mirror-unreadable": Effects(ONE_COPY | {"mirror-missing"}),
     "mirror-step-failed": Effects(on_node={"mirror-missing"}),
     "mirror-missing": Effects(ONE_COPY, WITHOUT_COPY),

@@ -95,9 +95,9 @@ def _node_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     """Silent nodes may be off. If something else is out of reach too, the network is the likelier cause."""
     me = answers["node"]["id"]
     others = [each for each in answers["nodes"] if each["id"] != me]
-    if not others or any(each["status"] == "joined" for each in others) or _verdict_reason(answers) in NOT_THE_NETWORK:
+    if not others or any(each["status"] == "joined" for each in others) or answers["verdict"]["why"] in NOT_THE_NETWORK:
         return
-    if answers["quorate"] and _verdict_reason(answers) not in ("ballot", "link-dead"):
+    if answers["quorate"] and answers["verdict"]["why"] not in ("ballot", "link-dead"):
         return
     if sign := next(_signs_of_a_cut(answers, me), ""):
         text = f"{names(me)} is cut off from the network: it reaches no other node, and {sign}"
@@ -111,13 +111,8 @@ def _signs_of_a_cut(answers: Answers, me: int) -> Iterator[str]:
     yield from (f"{each['device']} has no uplink" for each in health["uplinks"] if each["node"] == me and each["count"])
     if any("disk_error" in each for each in answers["nodes"]):
         yield "it has lost the heartbeat disk"
-    if _verdict_reason(answers) in ("link-dead", "no-network"):
+    if answers["verdict"]["why"] in ("link-dead", "no-network"):
         yield "its public link is dead"
-
-
-def _verdict_reason(answers: Answers) -> str | None:
-    """Return the reason of the verdict. An older daemon reports none."""
-    return answers["verdict"]["why"] if "verdict" in answers else None
 
 
 @rule(
@@ -135,9 +130,9 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     if info and info["votes"] < info["quorum"]:
         text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
     remedy = "bring the network back, or start the other nodes"
-    if _verdict_reason(answers) in NOT_THE_NETWORK:
+    if answers["verdict"]["why"] in NOT_THE_NETWORK:
         remedy = answers["verdict"]["text"]
-    elif render.is_waiting(answers) and _verdict_reason(answers) != "ballot":  # a ballot can be lost
+    elif render.is_waiting(answers) and answers["verdict"]["why"] != "ballot":  # a ballot can be lost
         remedy = render.wait_advice(answers)
     yield Fault(text, remedy)
 
@@ -164,7 +159,7 @@ def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
 )
 def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
     """A verdict that the rules about the quorum, a half and a lost node's VMs do not show."""
-    verdict = answers.get("verdict")
+    verdict = answers["verdict"]
     if verdict is None or verdict["state"] != "needs-operator" or not answers["quorate"] or answers["alone"]:
         return
     if verdict["why"] == "held" or _is_on_hold(answers):

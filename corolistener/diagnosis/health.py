@@ -139,7 +139,7 @@ def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     remedy="See [no master](docs/guide/troubleshooting.md#there-is-no-master-or-the-service-does-not-run).",
 )
 def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
-    """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
+    """Only the master knows for which nodes it waits."""
     waiting = [health_text.duty_name(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
     former = names.join(answers["waits_for"])
     for topic in waiting or (["service"] if former else []):

@@ -8,7 +8,6 @@ OF_MEMBERS = FORECASTS | {
     "arbiter-not-ready",
     "link-missing",
     "mirror-apart",
-    "mirror-old-member",
     "replication-broken",
     "ring-link-down",
     "settings-differ",

@@ -16,7 +16,6 @@ WITH_DATA = ("filling", "ready", "closing")
 """The stages in which both copies should be current."""
 MEETING = ("current", "behind", "unconfirmed")
 """The states in which the daemons connect two copies."""
-FIRST_LEVEL_WITH_MIRRORS = 8
 HARMLESS_PERCENT = 1
 """Up to this share of a mirror, the differences of a scrub are only a note. DRBD cannot tell their cause."""
 ROOM_LEAST = 256 << 20
@@ -540,20 +539,6 @@ def _mirror_group_unfit(answers: Answers, names: Names) -> Iterator[Fault]:
     """Report only before the first mirror. Later, a full group may be intended, and other rules report the copies."""
     if not answers.get("mirrors"):
         yield from creation_obstacles(answers, names)
-
-
-@rule(
-    "mirror-old-member",
-    WARNING,
-    meaning="A member's release knows no mirrors. As master, it would leave writes frozen.",
-    remedy="Upgrade it.",
-)
-def _mirror_old_member(answers: Answers, names: Names) -> Iterator[Fault]:
-    """Report a member that knows no mirrors. Only a daemon up to 0.7.0 can have such a member."""
-    if answers.get("mirrors") and answers["level"] is not None and answers["level"] < FIRST_LEVEL_WITH_MIRRORS:
-        old = names.join(answers["held_back_by"])
-        text = f"the release on {old} knows no mirrors: under such a master, the loss of a copy freezes the writes to the other"
-        yield Fault(text, f"upgrade corolistener on {old}")
 
 
 @rule(

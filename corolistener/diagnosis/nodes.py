@@ -107,7 +107,7 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
             remedy = render.wait_advice(answers)
         elif not answers["ledger"]["open"] and (broken := _daemonless_nodes(answers, besides=node)):
             remedy = f"bring {names(node)} back, or repair the daemon on {names.join(broken)}: too few work to store a proof"
-        elif "verdict" in answers and answers["verdict"]["why"] in ("outdated", "incomplete"):
+        elif answers["verdict"]["why"] in ("outdated", "incomplete"):
             remedy = answers["verdict"]["text"]  # this half refuses a confirmation
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 

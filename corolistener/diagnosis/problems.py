@@ -50,7 +50,7 @@ def fetch_diagnosis(request: Request) -> Diagnosed:
 def fetch_answers(request: Request) -> tuple[Answers, Layout | None]:
     """Return the daemon's answers, and the layout from which their `tolerance` is still to be computed, if there is one."""
     answers: Answers = request("status", {})
-    with contextlib.suppress(RequestRefused):  # an older daemon lacks the later verbs, and `layout` needs a quorum
+    with contextlib.suppress(RequestRefused):  # `layout` needs a quorum
         answers["vms"] = vm_counts(request("vms", {"most": 0}))
         answers["vms"]["others"] = unprotected_text.fetch_rows(request)
         answers["info"] = request("info", {})

@@ -9,7 +9,6 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
-from corolistener.history.overview import is_waiting_to_run
 from corolistener.text import hold_text, render, unprotected_text, vm_text
 
 NOT_PROTECTED = "not protected"
@@ -48,8 +47,6 @@ def level_of_vm(vm: Vm) -> str:
     if vm.get("writes_frozen"):
         return RULES["mirror-frozen"].level
     kind = vm["kind"] or vm["why"]
-    if not kind and is_waiting_to_run(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
-        kind = vm["state"]
     if code := _problem_code(kind, [vm]):
         return RULES[code].level
     if vm["storage_problem"]:
@@ -60,12 +57,10 @@ def level_of_vm(vm: Vm) -> str:
 
 
 def _groups_with_problem(answers: Answers, code: str) -> list[Notable]:
-    """Return the groups of VMs that have this problem. An older daemon only counts the VMs that are down."""
+    """Return the groups of VMs that have this problem."""
     if "vms" not in answers:
         return []
-    counted = {why: Notable(kind=why, count=count, vms=[]) for why, count in answers["vms"]["owed"].items()}
-    groups = counted | {each["kind"]: each for each in answers["vms"]["notable"]}
-    return [each for kind, each in groups.items() if _problem_code(kind, each["vms"]) == code]
+    return [each for each in answers["vms"]["notable"] if _problem_code(each["kind"], each["vms"]) == code]
 
 
 def names_with_problem(answers: Answers, code: str) -> frozenset[str] | None:
@@ -331,8 +326,6 @@ def _vms_unmanaged(answers: Answers, names: Names) -> Iterator[Fault]:
         return
     found = answers["vms"]["unprotected_by_node"]
     headline = vm_text.describe_unprotected(found, names.by_id)
-    if not headline:  # an older daemon only counts them
-        headline = f"{vm_text.format_count(count)} {'is' if count == 1 else 'are'} not protected"
     named = [vm for each in found for vm in each["vms"]]
     text = f"{headline}: the cluster neither restarts nor moves such a VM"
     if count == len(named) == 1:

@@ -5,8 +5,7 @@ it, and the last known mount point. The answer is why the storage has failed (or
 share of its space. Before it, PROGRESS is sent after each answer of the storage.
 For Ceph, the request has the storage's name, and the monitors instead of disks. For mirrors, it has BACKING and their volumes.
 
-With paths as arguments, the program flushes them instead (host/share_files). A daemon of an earlier release that still runs
-after an upgrade relies on that.
+With paths as arguments, the program flushes them instead (host/share_files).
 
 | storage | test | has failed if |
 |---|---|---|

@@ -4,16 +4,10 @@ import logging
 from collections.abc import Iterator
 
 from corolistener.logs.catalogue import CATALOGUE
-from corolistener.wire import former
 
 QUOTES = "The log is in UTF-8. A value that is not one plain ASCII word is quoted and escaped as in JSON."
 FIELDS = "Each code is listed with all fields that it can have. A line omits the fields that are empty or do not apply."
 DETAILS = "Entries with the severity debug are not in the log. `corolistener events --details` shows them."
-FORMER = (
-    *(f"The log repeats each line of `{new}` with its former code, `{old}`." for new, old in former.CODES.items()),
-    *(f"`{code}` repeats `{new}` as the field `{old}`." for code, each in former.FIELDS.items() for new, old in each.items()),
-    f"`events --code` also accepts these former codes, and codes that are never written: {', '.join(former.UNUSED_CODES)}.",
-)
 
 
 def render_man_page() -> str:
@@ -42,8 +36,6 @@ def _roff_lines() -> Iterator[str]:
         if entry.fields:
             yield ".br"
             yield escape_roff(f"Fields: {', '.join(entry.fields)}.")
-    yield ".SH FORMER NAMES"
-    yield "\n.br\n".join(map(escape_roff, FORMER))
     yield ".SH SEE ALSO"
     yield ".BR corolistener (8),"
     yield ".BR corolistener.toml (5)"

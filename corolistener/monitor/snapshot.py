@@ -56,7 +56,7 @@ log = logging.getLogger(__name__)
 class Snapshot:
     """The last answers of the daemon. They are kept while the daemon is unreachable. Readers must not change them.
 
-    - `status`, `info`, `statistics`: None before the first answer. An older daemon has no `statistics`.
+    - `status`, `info`, `statistics`: None before the first answer.
     - `taken`: when `status` arrived, by time.monotonic().
     - `error`: why the daemon is unreachable; '' if it answers.
     - `vms`, `carriers`: by name, sorted, and by node id. `listed` is False until they have arrived.
@@ -204,10 +204,7 @@ class Watcher:
         status = self.snapshot.status
         assert status is not None
         since = self._revision if "_refresh_vms" in self._seen else None
-        try:
-            news = await daemon.request("revision", {"since": since})
-        except RequestRefused:  # an older daemon
-            news = {"revision": int(time.monotonic() // 5)}
+        news = await daemon.request("revision", {"since": since})
         self._revision = news["revision"]
         debts = [(each["node"], each["proof"], each.get("agent_said"), each.get("witness")) for each in status["owed"]]
         health = status["health"]
@@ -236,7 +233,6 @@ class Watcher:
         page = await daemon.request("vms", asked)
         while True:
             for vm in page["vms"]:
-                vm["copies"] = vm["instances"]
                 # An unchanged VM is kept only once, because two lists of thousands of VMs would need much memory.
                 vms[vm["name"]] = before[vm["name"]] if before.get(vm["name"]) == vm else vm
             if page["more"] is None:
@@ -262,8 +258,7 @@ class Watcher:
         if early or not self._record_basis("_refresh_tolerance", self.snapshot.revision):
             return
         self._forecast_at = time.monotonic() + FORECAST_S * len(self.snapshot.vms)
-        with contextlib.suppress(RequestRefused):  # an older daemon
-            self._update_snapshot(failover=await daemon.request("failover", {}))
+        self._update_snapshot(failover=await daemon.request("failover", {}))
         try:
             layout = await daemon.request("layout", {}) if self.snapshot.vms else None
         except RequestRefused:  # no quorum, or the ledger is not open

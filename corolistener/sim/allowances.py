@@ -1,7 +1,7 @@
 """The one list of what the checkers and judges accept, although their rule forbids it. Each value is the reason.
 
 A checker names the entry at the condition under which it applies. The times that a task may take are no allowances: they stand
-with their rules. This module imports nothing of ours, because the judges also load it beside earlier releases.
+with their rules.
 """
 
 from enum import StrEnum, unique

@@ -21,7 +21,7 @@ STATES = {
     "no-data": "has no data yet",
     "foreign": "has another database",
     "not-set-up": "is not set up: `corolistener database setup` on that node",
-    "unknown": "has reported nothing: it has another hook, or an earlier release",
+    "unknown": "has reported nothing: it has another hook",
     "absent": "its node is not a member",
 }
 """The state of a PostgreSQL server (core/status/database)."""

@@ -52,7 +52,7 @@ def name_crashed_nodes(nodes: set[int], names: dict[int, str]) -> str:
 def summarize(frame: answers.Incident, names: dict[int, str]) -> str:
     """Return the failures of an incident, and the unprotected VMs that went down."""
     text = summarize_failures(frame["failures"], names, frame["quorum_kept"])
-    left = frame.get("left_behind")  # an older daemon lacks the key
+    left = frame.get("left_behind")  # 0.8.0 lacks the key
     if not left:
         return text
     shown = vm_text.join_words(left) if len(left) <= NAMED_MOST else f"{', '.join(left[:NAMED_MOST])} and more"
@@ -75,7 +75,7 @@ def summarize_failures(failures: list[answers.Failure], names: dict[int, str], q
 def format_length(frame: answers.Incident) -> str:
     """Return the length of an incident."""
     if frame["ms"] is None:
-        return "no end is recorded" if frame.get("superseded") else "ongoing"  # an older daemon lacks the key
+        return "no end is recorded" if frame["superseded"] else "ongoing"
     return render.duration(frame["ms"])
 
 
@@ -159,7 +159,7 @@ def outage_rows(frame: answers.Report, names: dict[int, str]) -> list[tuple[str,
     """Return the name, the former host, the downtime and the outcome of each VM. The unprotected VMs come first."""
     cause = "" if frame["failures"][0]["kind"] == CRASHED else "no node can take it: "
     rows = []
-    for vm in frame.get("unprotected", []):  # an older daemon lacks the key
+    for vm in frame.get("unprotected", []):  # 0.8.0 lacks the key
         unprotected = f"not protected: {vm['why']}" if vm["why"] else "not protected"
         rows.append((vm, unprotected if vm["up_ms"] is None else f"{_describe_outcome(vm, names)}; {unprotected}"))
     for vm in frame["vms"]:

@@ -325,8 +325,8 @@ def lone_node_lines(status: Status) -> list[str]:
 
 
 def is_waiting(status: Status) -> bool:
-    """Return whether this node's side waits for something that needs no operator. An older daemon has no verdict."""
-    return "verdict" in status and status["verdict"]["state"] == "waits"
+    """Return whether this node's side waits for something that needs no operator."""
+    return status["verdict"]["state"] == "waits"
 
 
 def format_wait_left(status: Status) -> str | None:
@@ -414,7 +414,7 @@ def tie_breaker_advice(nodes: int, device: bool) -> str:
 def probation_notice(answer: Changed) -> str:
     """Return a line that states how long a change can still be rolled back automatically (probation time).
 
-    Return "" if the daemon's answer has no probation time. Some changes need no probation, and older daemons do not report it.
+    Return "" if the daemon's answer has no probation time. Some changes need no probation.
     """
     if not answer.get("probation_ms"):
         return ""

@@ -391,7 +391,7 @@ def _fill_in_nodes(text: str, found: Gap, names: dict[int, str]) -> str:
 
 def placement_loss_lines(placement: Placement, names: dict[int, str]) -> Iterator[str]:
     """Yield what a VM may lose on its new node."""
-    for each in placement.get("loses", ()):  # an older daemon lacks the key
+    for each in placement["loses"]:
         kind, _, what = each.partition(" ")
         outcome = "its console would listen on another address" if kind == "console" else "its drive would be empty"
         yield f"{placement['vm']}: {outcome}, unless {node_name(names, placement['to'])} has {what} too"
@@ -406,8 +406,7 @@ def _boot_delay_lines(placements: Sequence[Placement]) -> Iterator[str]:
 
 def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
-    gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
-    yield from (f"{without}, {describe_gap(each, names)}" for each in gaps)
+    yield from (f"{without}, {describe_gap(each, names)}" for each in answer["gaps"])
     rows = [("vm", "from", "to", "left there", "because")]
     for each in answer["placements"]:
         because = render.describe(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
@@ -428,7 +427,9 @@ def forecast_lines(answer: Forecast, names: dict[int, str], without: str) -> Ite
         yield "would not be placed:"
         yield from render.table([("vm", "from", "why"), *stay])
     yield from mirror_forecast_lines(answer)
-    yield "; ".join([_forecast_verdict(answer, gaps, without), *unprotected_lines(answer["unprotected_by_node"], names)])
+    yield "; ".join(
+        [_forecast_verdict(answer, answer["gaps"], without), *unprotected_lines(answer["unprotected_by_node"], names)]
+    )
 
 
 def describe_unprotected_vm(vm: UnprotectedVm) -> str:

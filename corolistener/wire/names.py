@@ -57,7 +57,7 @@ NAMES: dict[type, str | Shape] = {
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: (
-        "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? "
+        "vm state generation rogue stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent? "
         "has_run? memory? brought? booting? unheeded?"
     ),
     reports.OutgoingJob: "id why transient paused",
@@ -81,7 +81,7 @@ NAMES: dict[type, str | Shape] = {
     xapi.Checkpoint: "boot pool stage session since bound claim excluding rows diskless?",
     xapi.HostSlot: "node sequence formed excluded master hears reads",
     messages.Hello: (
-        "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
+        "ring members boot incarnation epoch file agreed nodes lease_expired held_resources disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
         "doubted heard weak relied_on stop_ms unattended first unable owner owned pid hypervisor later starting arrival "
         "ring_wall_s fences agents_by_name health leaving? without? abstains?"
@@ -127,7 +127,7 @@ NAMES: dict[type, str | Shape] = {
     requests.StopRequest: "name force shutdown_ms?",
     requests.RestartRequest: "name force overcommit shutdown_ms?",
     requests.MoveRequest: "name to live overcommit? job? force? shutdown_ms?",
-    requests.PolicyRequest: "name policy|wishes",
+    requests.PolicyRequest: "name policy",
     requests.Policy: "priority start_order together apart nodes managed prefer? failback? boot_wait_s?",
     requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",
     requests.BalanceRequest: "most overcommit",

@@ -1,6 +1,6 @@
 """The messages with which the daemons agree on who sends a notification (history/outbox), and the job of the sending process.
 
-The messages have a CPG group of their own, which only daemons with a receiver join. Earlier releases never see them.
+The messages have a CPG group of their own, which only daemons with a receiver join.
 """
 
 import msgspec

@@ -80,7 +80,7 @@ Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_B
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag="corolistener pull 1"):
-    """The server's first frame. Releases before 0.2.0 send no `version`."""
+    """The server's first frame. A server that is too old sends no `version`."""
 
     nonce: Nonce
     version: int = 1
@@ -129,8 +129,8 @@ class Terms(msgspec.Struct, frozen=True, array_like=True, tag="terms"):
 class File(msgspec.Struct, frozen=True, array_like=True):
     """The corosync.conf of `node`, with the cluster_name and config_version from the text.
 
-    - `clock_ms`: the node's wall clock time when it answered, in ms since 1970; 0 if the node runs an older version.
-    - `hears`: the nodes to which this node's corosync has a connected link; empty if the node runs an older version.
+    - `clock_ms`: the node's wall clock time when it answered, in ms since 1970.
+    - `hears`: the nodes to which this node's corosync has a connected link.
     """
 
     node: Annotated[int, msgspec.Meta(ge=1, le=2**32 - 1)]
@@ -254,7 +254,7 @@ class Restart(Request, frozen=True, tag="restart"):
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag="done"):
     """The result of a request: the server's corosync.conf afterwards, and what the request has asked for.
 
-    `settings` is the server's own settings file. The position after `events` is not free: 0.7.0 has a list of node ids there.
+    `settings` is the server's own settings file.
     """
 
     file: File

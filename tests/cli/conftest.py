@@ -76,9 +76,8 @@ def daemon(root: Path) -> Iterator[Told]:
 
 @pytest.fixture
 def keyboard(monkeypatch):
-    """Make standard input a real terminal, with a short countdown. Return a function that types on it."""
+    """Make standard input a real terminal. Return a function that types on it."""
     ours, theirs = os.openpty()
     with open(theirs) as stdin, open(ours, "wb", buffering=0) as keys:
         monkeypatch.setattr("sys.stdin", stdin)
-        monkeypatch.setattr("corolistener.cli.common.countdown.SECONDS", 1)
         yield lambda text: keys.write(text.encode())

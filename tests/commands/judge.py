@@ -11,8 +11,7 @@ Images have no locks here, so nothing hides a double run. A guest on a mirror mu
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sequences.allowed import Allowance
-
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.machine.executions import End, Ending
 
 from . import wishes

@@ -1,6 +1,6 @@
 """What must have become of the VM after the accepted commands. sim/allowances has the doubts that allow a second result."""
 
-from sequences.allowed import Allowance
+from corolistener.sim.allowances import Allowance
 
 from .cases import ENDERS, RELEASES, RELOCATIONS, RESTARTS, STARTS, STOPS, VM
 from .record import ASLEEP, OFF, PAUSED, RUNS, Record, Step

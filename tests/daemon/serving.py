@@ -68,7 +68,6 @@ STATUS: dict[str, Any] = {
         "stored": "24.1.7",
         "open": True,
         "committed": True,
-        "stable": True,
         "placements": 12,
         "doubt": None,
         "waits": None,

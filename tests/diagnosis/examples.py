@@ -164,7 +164,6 @@ EXAMPLES = {
     "mirror-kept": mirror({}, {"state": "kept"}),
     "mirror-host-removed": mirror({}, {"state": "removed"}),
     "mirror-step-failed": mirror({}, {"step": "extend", "why": "vg0 is full"}),
-    "mirror-old-member": mirror({}, {}) | {"level": 7, "held_back_by": [1]},
     "mirror-unfinished": mirror({}, {}, stage="filling", source="/root/web.qcow2"),
     "vms-down": vms("frozen", frozen="runs twice"),
     "vms-held-up": vms("starting", advice="it waits for a lock"),

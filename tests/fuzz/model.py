@@ -106,7 +106,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "checked": ({"settings": "/fuzz", "findings": [{"code": "check-failed", "subject": "a", "text": "b"}], "complete": True},),
     "settings-status": ({},),
     "settings-change": ({"text": "[fuzz]\n", "base": ""},),
-    "join-token": ({}, {"adds": 16, "old_protocol": False}),
+    "join-token": ({}, {"adds": 16}),
     "unprotected-vms": ({},),
     "vm-dismiss": ({"vm": "fuzz"},),
     "prepare-restart": ({},),

@@ -47,7 +47,7 @@ def cared_for(nodes: Iterable[Node], *names: str) -> None:
 
 
 def _committed(seen: dict[str, Any]) -> bool:
-    """Return whether a status shows a committed ledger. The previous release of test_upgrade calls the key `stable`."""
+    """Return whether a status shows a committed ledger. The first release calls the key `stable`."""
     ledger = seen.get("ledger", {})
     return bool(ledger.get("committed", ledger.get("stable")))
 

@@ -41,12 +41,11 @@ def ports_and_queries():
     items = [ports.Messages(10, 2, 1000, [b"hello"]), ports.Reached("all", 4, 3, (1, 2)), ports.Withdrawn("all")]
     row = {**ROW, "boot": "b", "boot_ms": 3, "process": "p", "number": 4}
     sent = sharing.Sent([row], True, [reader.Past(2, TIME, True, {"master": 2}, [{"id": 2}], {"node": 2})])
-    encode_query = sharing.encode_query if hasattr(sharing, "encode_query") else sharing.encoded  # up to 0.7.0
     return {
         "ports": ports.encode(ports.Packet(8, True, b"\x0a", items)),
-        "newest": encode_query(sharing.Newest(reader.Wanted(TIME, TIME, "web", 2, ("master",), True), 5)),
-        "during": encode_query(sharing.During("8.1", 5, ("master",))),
-        "at": encode_query(sharing.At(TIME, "web")),
+        "newest": sharing.encode_query(sharing.Newest(reader.Wanted(TIME, TIME, "web", 2, ("master",), True), 5)),
+        "during": sharing.encode_query(sharing.During("8.1", 5, ("master",))),
+        "at": sharing.encode_query(sharing.At(TIME, "web")),
         "sent": sharing.zlib.compress(sharing.msgspec.msgpack.encode(sent)),
     }
 

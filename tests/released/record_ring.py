@@ -41,12 +41,12 @@ def sample(kind, numbers):
 
 def messages():
     known = sys.modules[ring.TYPES[1].__module__]
-    forwarded = getattr(known, "RequestForwarded", None) or known.Ordered
+    forwarded = known.RequestForwarded
     for number, kind in ring.TYPES.items():
         yield f"{number} {kind.__name__}", sample(kind, itertools.count(2))
     for number, kind in ring.CHANGES.items():
         yield f"7.{number} {kind.__name__}", known.Proposed(1, sample(kind, itertools.count(2)))
-    for number, kind in (getattr(ring, "REQUESTS", None) or ring.ORDERS).items():
+    for number, kind in ring.REQUESTS.items():
         yield f"21.{number} {kind.__name__}", forwarded(1, sample(kind, itertools.count(2)), "root")
 
 

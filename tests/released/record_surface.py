@@ -2,8 +2,8 @@
 
     PYTHONPATH=TREE python record_surface.py DIRECTORY
 
-This script must work with every release. A later release must have every line of an earlier one, except the lines with the word
-`needs`: these name required arguments, so a later release must not add any. record_control.py records real JSON.
+The next release must have every line, except those with the word `needs`:
+these name required arguments, so it must not add any. record_control.py records real JSON.
 """
 
 import argparse
@@ -27,26 +27,11 @@ import corolistener
 PACKAGE = Path(corolistener.__file__).parent
 LIBRARIES = ("client", "corosync", "coroconf", "errors")
 PLAIN = (bool, int, float, str, bytes, type(None))
-MOVED = {
-    "cli.render": "text.render" if (PACKAGE / "text").is_dir() else "cli.common.render",
-    "daemon.catalogue": "logs.catalogue",
-    "daemon.settings": "settings.schema",
-    "sim.faults": "sim.faults.registry",
-    "sim.script": "sim.runs.script",
-    "sim.script_vms": "sim.runs.script_vms",
-}
-"""The modules of the first releases that have another path today."""
 
 
 def module(name: str) -> Any:
     """Import a module of the package."""
-    flat = (PACKAGE / f"{name.replace('.', '/')}.py").exists()
-    return importlib.import_module(f"corolistener.{name if flat else MOVED.get(name, name)}")
-
-
-def former(table: str) -> dict[str, Any]:
-    """Return a table of the names that the release keeps for earlier ones."""
-    return dict(getattr(module("wire.former"), table)) if (PACKAGE / "wire/former.py").exists() else {}
+    return importlib.import_module(f"corolistener.{name}")
 
 
 def nodes(*rooms: str) -> Iterator[ast.AST]:
@@ -70,12 +55,8 @@ def commands() -> Iterator[str]:
     yield from _parser("command", verbs.parser())
     for verb in verbs.VERBS:
         parser = verbs.Parser(verb)
-        own = verbs.module_of(verb) if hasattr(verbs, "module_of") else module(f"cli.{verb.replace('-', '_')}")
-        add_arguments = own.add_arguments if hasattr(own, "add_arguments") else own.arguments
-        add_arguments(parser)
-        if hasattr(verbs, "watch"):
-            add_watch = verbs.watch.add_option if hasattr(verbs.watch, "add_option") else verbs.watch.offer
-            add_watch(parser, verb)
+        verbs.module_of(verb).add_arguments(parser)
+        verbs.watch.add_option(parser, verb)
         yield from _parser(f"command {verb}", parser)
     for each in pkgutil.walk_packages([str(PACKAGE / "cli")], "corolistener.cli."):
         names = vars(importlib.import_module(each.name))
@@ -106,7 +87,7 @@ def _parser(name: str, parser: argparse.ArgumentParser) -> Iterator[str]:
 
 def settings() -> Iterator[str]:
     """Yield the keys of corolistener.toml with their defaults and choices."""
-    known = module("daemon.settings")
+    known = module("settings.schema")
     for table, keys in known.LATER.items():
         yield from (f"setting {table}.{key}" for key in keys)
     for table, kind in {**known.TABLES, **known.ELEMENTS}.items():
@@ -138,8 +119,8 @@ def hooks() -> Iterator[str]:
 
 def control() -> Iterator[str]:
     """Yield the verbs of the sockets, the progress codes, and the codes that answers can contain."""
-    frames = module("wire.control.frames" if (PACKAGE / "wire/control").is_dir() else "wire.control")
-    sockets = getattr(frames, "VERBS", None) or {name: verb.socket for name, verb in _json_page()["VERBS"].items()}
+    frames = module("wire.control.frames")
+    sockets = {name: verb.socket for name, verb in _json_page()["VERBS"].items()}
     yield from (f"control verb {verb} on {socket}" for verb, socket in sockets.items())
     yield from (f"control progress {code} {name}" for code, names in frames.PROGRESS.items() for name in ("code", *names))
     for node in nodes("core", "daemon", "wire", "cli", "client"):
@@ -149,21 +130,16 @@ def control() -> Iterator[str]:
             case _:
                 pass
     for name in ("MODE", "PHASE", "WHY", "REWRITING", "STATE", "PROOF", "OWED", "CLOSED", "CHOICE"):
-        yield from (f"control code {name.lower()} {code}" for code in getattr(module("cli.render"), name))
+        yield from (f"control code {name.lower()} {code}" for code in getattr(module("text.render"), name))
 
 
 def outputs() -> Iterator[str]:
-    """Yield the documented JSON keys, if the release has types or a catalogue of them."""
-    found = []
-    if (PACKAGE / "answers").is_dir() or (PACKAGE / "wire/answers").is_dir():
-        page = _json_page()
-        found += [(name, page["entries"](kind)) for name, kind in page["OBJECTS"].items()]
-        found += [(name, page["described"](kind)[1]) for name, (kind, _) in page["OUTPUTS"].items()]
-        for name, verb in page["VERBS"].items():
-            found += [(f"answer {name}", page["entries"](kind)) for kind in page["answers"](verb)]
-    elif (PACKAGE / "cli/json_keys.py").exists():
-        known = module("cli.json_keys")
-        found += [*known.OBJECTS.items(), *((name, each.keys) for name, each in known.OUTPUTS.items())]
+    """Yield the documented JSON keys."""
+    page = _json_page()
+    found = [(name, page["entries"](kind)) for name, kind in page["OBJECTS"].items()]
+    found += [(name, page["described"](kind)[1]) for name, (kind, _) in page["OUTPUTS"].items()]
+    for name, verb in page["VERBS"].items():
+        found += [(f"answer {name}", page["entries"](kind)) for kind in page["answers"](verb)]
     for name, keys in found:
         for path, key in keys.items():
             yield from (f"json {name}: {path} {key.type}", *(f"json {name}: {path} = {code}" for code in key.codes))
@@ -178,34 +154,8 @@ def _json_page() -> dict[str, Any]:
 
 def log() -> Iterator[str]:
     """Yield the log codes that `events --code` or a reader of the log can use, and their fields."""
-    if not list(PACKAGE.glob("*/catalogue.py")):
-        yield from _logged()
-        return
-    for code, entry in module("daemon.catalogue").CATALOGUE.items():
-        for name in (code, *(old for new, old in former("CODES").items() if new == code)):
-            fields = (*entry.fields, *former("FIELDS").get(code, {}).values())
-            yield from (f"log {name}", *(f"log {name} {each}=" for each in fields))
-    for code, fields in former("UNUSED_CODES").items():
-        yield from (f"log {code}", *(f"log {code} {each}=" for each in fields))
-
-
-def _logged() -> Iterator[str]:
-    """Find the codes and fields in the calls that log, for a release without a catalogue."""
-    codes = {f"NoteCode.{each.name}": each.value for each in module("core.notes").NoteCode}
-    yield from (f"log {code}" for code in codes.values())
-    for call in nodes("core", "daemon", "effects", "engine"):
-        if isinstance(call, ast.Call) and re.search(r"\.(note|_?tell|say|_say)$", ast.unparse(call.func)):
-            found = [
-                code for name, code in codes.items() if any(re.search(rf"{name}\b", ast.unparse(each)) for each in call.args)
-            ]
-            found = found or [str(each.value) for each in call.args[:2] if isinstance(each, ast.Constant)][:1]
-            names = [each.arg.rstrip("_") for each in call.keywords if each.arg]
-            names += [
-                text for each in call.args if isinstance(each, ast.Dict) for key in each.keys if key for text in texts(key)
-            ]
-            yield from (
-                f"log {code}{field}" for code in found if "=" not in code for field in ("", *(f" {name}=" for name in names))
-            )
+    for code, entry in module("logs.catalogue").CATALOGUE.items():
+        yield from (f"log {code}", *(f"log {code} {each}=" for each in entry.fields))
 
 
 # The language of `simulate`
@@ -213,16 +163,15 @@ def _logged() -> Iterator[str]:
 
 def stories() -> Iterator[str]:
     """Yield the commands of stories, the words of `order`, faults and conditions."""
-    teller, faults = module("sim.script").Teller, module("sim.faults")
+    teller, faults = module("sim.runs.script").Teller, module("sim.faults.registry")
     yield from (f"story command {name[3:].replace('_', '-')}" for name in dir(teller) if name.startswith("do_"))
-    for node in ast.walk(ast.parse(inspect.getsource(module("sim.script_vms")))):
+    for node in ast.walk(ast.parse(inspect.getsource(module("sim.runs.script_vms")))):
         if isinstance(node, ast.FunctionDef) and node.name == "do_order":
             tables = [each for each in ast.walk(node) if isinstance(each, ast.Dict)]
             yield from (f"story order {text}" for table in tables for key in table.keys if key for text in texts(key))
-    yield from (f"story order {name}" for name in former("ORDERS"))
-    yield from (f"story edit {name}" for name in module("sim.script").EDITS)
-    yield from (f"story fault {name}" for name in (*faults.ALL_FAULTS, *former("FAULTS")))
-    yield from (f"story condition {name}" for name in (*faults.ALL_CONDITIONS, *former("CONDITIONS")))
+    yield from (f"story edit {name}" for name in module("sim.runs.script").EDITS)
+    yield from (f"story fault {name}" for name in faults.ALL_FAULTS)
+    yield from (f"story condition {name}" for name in faults.ALL_CONDITIONS)
 
 
 # The libraries

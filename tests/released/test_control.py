@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
+from itertools import filterfalse
 from pathlib import Path
 from typing import Any
 
@@ -26,19 +28,13 @@ CHANGING = (
 )
 AT_ONCE = ("fence --confirm 3", "panic --reason smoke", "recover", "prepare-restart", "node edit 3 --priority 1")
 AT_ONCE += ("vm set web --priority 5", "node add 10.0.0.9", "node add --address 10.0.0.9", "node remove 3")
-NEWER = ("nodes", "services", "version", "version -r", "wait", "expected 2", "votes 2", "kill 3", "debug core debug")
-NEWER += ("vm forget web", "node add 10.0.0.8 10.0.0.9", "journal save")
-"""Commands that the first release cannot carry out."""
+ALIAS = re.compile(r"(?<!mirrors\[\]\.)\bcopies\b|\bledger\.stable\b")
+"""The second names of keys, whose end the changelog announces."""
 
 
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
 def steps(request: pytest.FixtureRequest) -> list[Step]:
     return [json.loads(line) for line in (request.param / "control.jsonl").read_text(encoding="utf-8").splitlines()]
-
-
-def unknown(step: Step) -> bool:
-    """Return whether the release did not know the verb of this request."""
-    return "error.code = unknown-verb" in shape(step["frames"][-1])
 
 
 def test_the_daemon_and_the_commands_answer_as_the_release_did(steps: list[Step]) -> None:
@@ -49,9 +45,9 @@ def test_the_daemon_and_the_commands_answer_as_the_release_did(steps: list[Step]
                 *now["keys"],
                 f"exit {now['status']}",
             }
-        elif "verb" in then and not unknown(then):
+        elif "verb" in then:
             gone[f"{number}: {then['verb']}"] = set(shape(then["frames"])) - set(shape(now["frames"]))
-    assert {step: keys for step, keys in gone.items() if keys} == {}
+    assert {step: left for step, keys in gone.items() if (left := set(filterfalse(ALIAS.search, keys)))} == {}
 
 
 class Recorded(Told):
@@ -114,20 +110,6 @@ def test_the_commands_change_through_an_older_daemon(older: Recorded, tmp_path: 
         assert status == 0, (command, err)
     for command in CHANGING:  # the recorded cluster never changes, so the wait may time out
         assert typed(tmp_path, f"{command} --timeout 0.01")[0] in (0, 1, 3), command
-
-
-def test_what_the_first_release_cannot_do_gets_one_line(tmp_path: Path) -> None:
-    first = Path(__file__).parent / "fcaa2b9"
-    known = [line.split()[2] for line in (first / "surface.txt").read_text().splitlines() if line.startswith("control verb")]
-    files(tmp_path)
-    with serving(
-        str(tmp_path / "run"), Recorded([json.loads(line) for line in (first / "control.jsonl").read_text().splitlines()])
-    ) as server:
-        server.sessions.handlers = {verb: server.sessions.handlers[verb] for verb in known}
-        for command in NEWER:
-            status, out, err = typed(tmp_path, command)
-            assert (status, out, err.count("\n")) == (1, "", 1), (command, err)
-            assert "the daemon is older than this command" in err, command
 
 
 def test_the_timeout_of_a_session_can_be_read_and_set(older: Recorded, tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ sys.stdout.buffer.write(shared.stamped(text, 2, "n2"))
 
 @pytest.mark.long
 def test_the_previous_release_reads_and_changes_them(tmp_path):
-    if (tree := trees.tree("4027e11c")) is None:
+    if (tree := trees.tree(trees.oldest_member())) is None:
         pytest.skip("this checkout lacks the release")
     own = tmp_path / "corolistener.toml"
     own.touch()

@@ -12,8 +12,8 @@ from typing import NamedTuple
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
 PAGE = CHECKOUT / "docs/reference/compatibility.md"
-RELEASES = sorted(each.parent.name for each in HERE.glob("*/surface.txt"))
-"""The commits that count as released. Each has a directory of what it wrote."""
+RELEASES = sorted(each.parent.name for each in HERE.glob("*/rare.json"))
+"""The commits that count as released. Each has a directory of what it stored."""
 
 
 class Release(NamedTuple):

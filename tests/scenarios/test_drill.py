@@ -102,7 +102,7 @@ def test_failed_means_give_no_proof_and_a_cut_off_node_keeps_its_vm():
     drilled = Drilled("agents")
     drilled.store("watchdog")
     drilled.store("agent")
-    assert drilled.ledger().known[2].watchdog_ms == 0, "earlier releases accept no timeout either"
+    assert drilled.ledger().known[2].watchdog_ms == 0
     drilled.play("agent n2 fails", "cut n2", "advance 60s")
     assert (drilled.status()["verdict"]["why"], "agent_said" in drilled.status()["owed"][0]) == ("no-proof", False)
     drilled.play("heal", "advance 20s")

@@ -4,7 +4,7 @@ import zlib
 
 import pytest
 from gate import few
-from sequences import events, play, releases, remedies
+from sequences import events, play, remedies
 
 from corolistener import __version__
 from corolistener.sim.allowances import Allowance
@@ -48,19 +48,6 @@ ONCE_WRONG = [
 ]
 UNDIVIDED = ["pair-isolating: n1 daemon-hangs, +switch-brief, +n2 shuts-down"]
 """These need the README's timers. The outage and the vote beside a hung daemon take longer than a sixth of `start_grace_s`."""
-PRICES = {Allowance.TOO_FEW, Allowance.LAST_IS_OFF}
-"""The endings that the manual names as worse than with an earlier release."""
-HOLD_PRICES = {
-    Allowance.SECOND_FAULT,
-    Allowance.STUCK_MOVE,
-    Allowance.UNATTENDED_STOP,
-    Allowance.TOO_FEW_DAEMONS,
-    Allowance.HOLD_STAYS,
-}
-"""Without a hold, the first reset would have moved the VMs, or ended the hang."""
-BY_CHANCE = {"pair: n1 cable-long, switch-long"}
-"""With 0.2.0, n1 does not join again in time, so the switch takes nothing from n2."""
-COMPARED_SEEDS = range(500, 560)
 FIRST = [each for cluster in events.CLUSTERS for each in events.every(cluster, 1)]
 
 
@@ -123,24 +110,3 @@ def test_all_of_up_to_three_events(first):
 @pytest.mark.parametrize("seed", range(0, DRAWN, BATCH))
 def test_longer_ones_with_the_timers_of_the_readme(seed):
     assert not wrong(play.endings([events.drawn(each) for each in range(seed, seed + BATCH)], divided_by=1))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("release", releases.WITHOUT_ISOLATION)
-@pytest.mark.parametrize("cluster", events.PLAIN)
-def test_none_ends_worse_than_with_a_release(cluster, release):
-    drawn = (events.drawn(seed, events.PLAIN, daemons=False) for seed in COMPARED_SEEDS)
-    longer = [each for each in drawn if each.cluster == cluster]
-    short = [each for each in events.every(cluster, 2) if not each.has_daemon_event and has_its_turn(each)]
-    endings = play.endings([*short, *longer], DIVIDED_BY)
-    worse = releases.worse(endings, release, DIVIDED_BY)
-    assert {str(each) for each in worse if PRICES.isdisjoint(endings[each].accepted)} <= BY_CHANCE
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("cluster", ["pair-isolating", "three-isolating"])
-def test_no_failure_of_a_daemon_ends_worse_than_without_the_hold(cluster):
-    chosen = [each for each in events.every(cluster, 2) if each.has_daemon_event and has_its_turn(each)]
-    endings = play.endings(chosen, DIVIDED_BY)
-    worse = releases.worse(endings, releases.WITHOUT_HOLD, DIVIDED_BY)
-    assert not [str(each) for each in worse if HOLD_PRICES.isdisjoint(endings[each].accepted)]

@@ -1,7 +1,6 @@
 """The program behind scripts/sequences."""
 
 import argparse
-import json
 import multiprocessing
 import os
 import sys
@@ -11,7 +10,7 @@ from pathlib import Path
 
 from corolistener.sim.runs.script import shown
 
-from . import events, play, releases
+from . import events, play, remedies
 
 ABOUT = """\
 Plays sequences of ordinary events in the simulator, and lists those that end badly. The exit status is then 1.
@@ -22,17 +21,10 @@ Plays sequences of ordinary events in the simulator, and lists those that end ba
 """
 
 
-def with_remedies() -> play.Finish:
-    """An earlier release plays only with --write, and cannot import the operator."""
-    from . import remedies
-
-    return remedies.end_with_remedies
-
-
 def show(sequence: events.Sequence, divided_by: int) -> int:
     room, ending = play.told(sequence, divided_by)
     if ending.down:
-        ending = with_remedies()(room)
+        ending = remedies.end_with_remedies(room)
     began = room.events[0].at
     for at, host, what in room.world.told:
         if at >= began and (text := shown(what)):
@@ -68,8 +60,6 @@ def main() -> int:
     parser.add_argument("--list", type=Path, metavar="FILE", help="play those at the beginning of this file's lines instead")
     parser.add_argument("--divide", type=int, choices=range(1, 7), default=6, help="divide the long timers (default: by 6)")
     parser.add_argument("--jobs", type=int, choices=range(1, 257), default=os.cpu_count(), metavar="N")
-    parser.add_argument("--write", type=Path, metavar="FILE", help="store all endings as JSON, and type no remedy")
-    parser.add_argument("--against", choices=releases.COMPARED, action="append", default=[], help="list what ends worse today")
     args = parser.parse_args()
     try:
         sequences = chosen(args)
@@ -77,12 +67,7 @@ def main() -> int:
         parser.exit(2, f"sequences: {error}\n")
     if args.sequence:
         return show(sequences[0], args.divide)
-    found = play_all(sequences, args.divide, args.jobs, play.end if args.write else with_remedies())
-    if args.write:
-        args.write.write_text(json.dumps({str(sequence): ending for sequence, ending in found.items()}))
-    for release in args.against:
-        for sequence in releases.worse(found, release, args.divide):
-            print(f"{sequence}  => worse than with {release}: {'; '.join(found[sequence].accepted)}")
+    found = play_all(sequences, args.divide, args.jobs, remedies.end_with_remedies)
     for reason, count in Counter(reason for ending in found.values() for reason in ending.accepted).most_common():
         print(f"{count:6} accepted: {reason}")
     wrong = sum(bool(ending.wrong) for ending in found.values())

@@ -1,10 +1,10 @@
-"""Judges the mirrors of a sequence. The releases up to 0.5.0 cannot import this module."""
+"""Judges the mirrors of a sequence."""
 
 from corolistener.core.ledger import sync
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records
 from corolistener.sim.checkers.vms import mirrors
 
-from .allowed import Allowance
 from .room import Room
 from .sides import Sides
 

@@ -1,8 +1,8 @@
 """Follows the hosts whose daemon does not work, and finds the harm that the hold must prevent."""
 
 from corolistener.core.protocol.actions import MigrateVm
+from corolistener.sim.allowances import Allowance
 
-from .allowed import Allowance
 from .events import FAILURES, Event
 from .room import NOTICE_MS, Room
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 PLAIN = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
 HOSTS = PLAIN | {"pair-isolating": 2, "three-isolating": 3}
-"""The clusters, each with its number of hosts. `pair-isolating` is the README's. Up to 0.3.0, only the PLAIN ones exist."""
+"""The clusters, each with its number of hosts. `pair-isolating` is the README's."""
 WITH_QNETD = "pair-mirrored"
 """Two hosts with mirrored disks. In place of the NAS, a third machine runs qnetd."""
 THIRD_IS_MASTER = "third-master"

@@ -6,7 +6,8 @@ Each reason that it accepts is in sim/allowances.
 
 from typing import NamedTuple
 
-from .allowed import Allowance
+from corolistener.sim.allowances import Allowance
+
 from .daemons import Daemons
 from .events import Event
 from .memory import Memory
@@ -68,7 +69,6 @@ class Judge:
         pass
 
     begins = on_conf_changed = on_vm_created = on_message_decided = on_message_sent = _ignore
-    after = created = decided = said = _ignore  # the simulators of earlier releases call these names
 
     # -- what the room reports
 

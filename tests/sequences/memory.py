@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from corolistener.core.protocol.actions import MigrateVm, StopVm
+from corolistener.sim.allowances import Allowance
 
-from .allowed import Allowance
 from .daemons import Daemons
 from .events import RETURNS
 from .room import NOTICE_MS, Room

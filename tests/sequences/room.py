@@ -1,9 +1,5 @@
-"""A simulated machine room: hosts with one cable each, a switch, a NAS with the heartbeat file, and an operator.
+"""A simulated machine room: hosts with one cable each, a switch, a NAS with the heartbeat file, and an operator."""
 
-It also runs on the simulators of the releases since 0.2.0, so it uses only what these have.
-"""
-
-import inspect
 from collections import Counter
 from functools import partial
 from typing import NamedTuple
@@ -207,10 +203,7 @@ class Room:
         if not self.is_on(host) or host in self.stopping:
             return
         self.stopping[host] = self.now
-        if "reboots" in inspect.signature(self.world.ask_to_leave).parameters:
-            self.world.ask_to_leave(host, host_stops=True, reboots=reboots)
-        else:
-            self.world.ask_to_leave(host, host_stops=True)
+        self.world.ask_to_leave(host, host_stops=True, reboots=reboots)
 
     def _take_away(self, thing: int | str, ms: int) -> None:
         self._rewire(thing, 1)

@@ -1,6 +1,7 @@
 """Which hosts could know that it is safe to run VMs, by the history of the machines alone."""
 
-from .allowed import Allowance
+from corolistener.sim.allowances import Allowance
+
 from .events import Event
 from .room import NOTICE_MS, Room
 

@@ -35,7 +35,7 @@ TOPICS = {
     "cloud IP": ("cloud-ip-appeared",),
     "daemon": ("daemon-broken", "panic", "disarmed", "cannot-be-master", "hook-silent", "settings-unusable"),
 }
-"""The topics under which earlier releases report these problems. Any other problem has the first word of its code."""
+"""The topics of these problems in `check`. Any other problem has the first word of its code."""
 
 
 def _topic_of_problem(problem: Problem) -> str:

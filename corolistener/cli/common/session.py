@@ -21,7 +21,6 @@ from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import saved, words
 from corolistener.text import hold_text, render, unprotected_text, vm_text
-from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
 if TYPE_CHECKING:
@@ -83,7 +82,6 @@ def request(config: str | None, verb: str, args: dict[str, Any], progress: bool 
     """
     with open_admin(config) as daemon:
         warn_of_panic(status := daemon.status())
-        older.check_arguments_supported(status, verb, args)
         return daemon.request(verb, args, render.Progress(vm_text.node_names(status["nodes"])) if progress else None)
 
 
@@ -248,6 +246,15 @@ def warn_of_state(status: Status, as_json: bool) -> None:
 def is_interactive() -> bool:
     """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
     return sys.stdin.isatty() and sys.stdout.isatty()
+
+
+def is_agreed(question: str) -> bool:
+    """Ask the operator at the terminal. The end of the input is a no."""
+    try:
+        return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+    except EOFError:
+        print()
+        return False
 
 
 def require_confirmation(question: str) -> None:

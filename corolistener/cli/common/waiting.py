@@ -44,7 +44,7 @@ class Operation(Protocol):
     def describe_start(self, node: int) -> str: ...
 
     def poll_progress(self, daemon: Client) -> Seen:
-        """Describe the progress. The exit status counts only with an older daemon, which reports no result."""
+        """Describe the progress. The exit status counts only if the daemon reports no result."""
 
     def describe_result(self, daemon: Client, node: int) -> str: ...
 
@@ -144,7 +144,7 @@ def request_and_wait(args: argparse.Namespace, verb: str, wanted: dict[str, Any]
             return _report_timeout(args.timeout, operation.poll_progress(daemon).line, hint)
     print_warning(answer)
     print(operation.describe_start(answer["node"] or 0), flush=True)
-    return poll_daemon_until_done(args, operation.poll_progress, hint)  # with --no-wait, or with an older daemon
+    return poll_daemon_until_done(args, operation.poll_progress, hint)  # with --no-wait
 
 
 def poll_daemon_until_done(args: argparse.Namespace, look: Look, hint: str) -> int:

@@ -20,7 +20,6 @@ from corolistener.history import queries
 from corolistener.history.incidents import event_key
 from corolistener.logs.catalogue import CATALOGUE
 from corolistener.text import event_text, history_text, incident_text, vm_text
-from corolistener.wire import former
 from corolistener.wire.control.arguments import replace_control_characters
 
 LAST_MOST = 1000
@@ -58,10 +57,8 @@ def _parse_count(text: str) -> int:
 
 
 def parse_log_code(text: str) -> str:
-    """Validate the argument of --code, and return the code under which such events are stored."""
-    if text not in CATALOGUE and text not in former.UNUSED_CODES:
-        if renamed := [new for new, old in former.CODES.items() if old == text]:
-            return renamed[0]
+    """Validate the argument of --code."""
+    if text not in CATALOGUE:
         raise argparse.ArgumentTypeError(f"unknown code {text!r}{did_you_mean(text, CATALOGUE) or '; see corolistener-log(7)'}")
     return text
 

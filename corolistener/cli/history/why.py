@@ -167,7 +167,7 @@ def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> 
             return
         asked = session.fetch_vms(daemon, names=[vm["name"]], explain=True)
     yield from why_text.failover_lines(vm, planned, names)
-    candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
+    candidates = {each["node"]: each for each in asked.get("candidates", ())}
     for node in nodes:
         if node["id"] != vm["node"]:
             said = (

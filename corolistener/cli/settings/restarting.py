@@ -11,7 +11,7 @@ from pathlib import Path
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.answers.diagnosis import Diagnosed
-from corolistener.cli.common import countdown, session, waiting
+from corolistener.cli.common import session, waiting
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import read_facts
@@ -43,7 +43,7 @@ def offer_restart(args: argparse.Namespace) -> int:
     if not args.restart and not all(node["member"] for node in state["nodes"]):
         return 0  # the restart would be refused
     question = f"Restart the daemon on {_join_names(due)} now, one after the other? VMs and service keep running."
-    if args.restart or countdown.ask_yes_no(question):
+    if args.restart or session.is_agreed(question):
         return run(args)
     return 0
 
@@ -105,8 +105,6 @@ class _Cluster:
                 return why.removeprefix("refused: ")
             if now and why == pull.CLOSED:
                 return ""  # systemd has ended the daemon before it could answer
-            if why == pull.CLOSED:
-                return "it does not know this request, and may run an earlier release"
         return why
 
     def find_restart_obstacle(self, found: Diagnosed) -> str:

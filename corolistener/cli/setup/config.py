@@ -30,7 +30,6 @@ ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen", "qdevice")
 PUSHED = "pushed file"
 """Placeholder for the file name in the daemon's errors about `config push`. The daemon gets only the file's content."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
-OLD_PROTOCOL = "has no effect"
 TOKEN_MOST = 4096
 """The maximum number of bytes to read for a token."""
 TEXT_MOST = 512 * 1024
@@ -57,7 +56,6 @@ def add_arguments(parser: Parser) -> None:
     pull.add_argument(
         "--settings", action="store_true", help="with --from: replace the local settings with the other node's settings"
     )
-    pull.add_argument("--old-protocol", action="store_true", help=OLD_PROTOCOL)
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
     revert = verbs.add_parser("revert", help="restore a saved version on every node, under a new version number")

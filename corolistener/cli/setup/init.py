@@ -19,7 +19,7 @@ from typing import Any
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.ring import CONSENSUS_PERCENT
-from corolistener.cli.common import countdown, session, waiting
+from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.settings import changing
@@ -257,15 +257,8 @@ def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: 
             plan.append(f"change the shared settings: {_format_settings(wanted.settings)}")
         plan += [*mirroring.plan_lines(args), *_outage_plan_lines(wanted, found, facts)]
         plan += steps.start_plan_lines(wanted.settings.get(("vms", "uri"), found.vms.uri), corosync=False)
-        steps.show_plan(args, plan)
-        if args.dry_run:
-            return 0
-        if session.is_interactive() and not args.yes:
-            agreed = countdown.ask_yes_no("Continue?", enter=True)
-            if agreed is None:
-                raise session.no_answer_error()
-            if not agreed:
-                return 1
+        if not steps.confirm_plan(args, plan):
+            return 0 if args.dry_run else 1
         if formatting is not None:
             formatting.write_layout(Versions(found.cluster.corosync_conf).load()[0])
     values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.read_version(args.config)

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from corolistener.cli.common import countdown, session
+from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import disk, mirroring, qdevice_client, steps
 from corolistener.core.model.config import NO_SERVICE
@@ -182,7 +182,7 @@ def _ask_softdog_settings(
         return dict(SOFTDOG) if args.softdog else {}
     print("This machine has no watchdog. Without a watchdog or fence agents, the VMs of a dead node wait for an operator.")
     print(f"Proxmox uses softdog in that case. But {CAVEAT}.")
-    return dict(SOFTDOG) if countdown.ask_yes_no("Use softdog?") else {}
+    return dict(SOFTDOG) if session.is_agreed("Use softdog?") else {}
 
 
 def _default_ring_address(device: str, storages: Iterable[str]) -> str:

@@ -47,7 +47,7 @@ LISTED = "the member may have added this machine to the nodelist: to undo that, 
 
 
 def add_arguments(parser: Parser) -> None:
-    """Add the arguments ADDRESS, --token-file, --address, --mirror, --vms, --old-protocol, --dry-run, --yes and --timeout."""
+    """Add the arguments ADDRESS, --token-file, --address, --mirror, --vms, --dry-run, --yes and --timeout."""
     parser.add_argument("source", metavar="ADDRESS", help="a ring address of a running cluster node")
     parser.add_argument(
         "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; default: prompt for it, or read it from stdin"
@@ -56,7 +56,6 @@ def add_arguments(parser: Parser) -> None:
     mirror = "this node's volume group for mirrors, or 'none' (default: the name that the member uses)"
     parser.add_argument("--mirror", metavar="GROUP", type=mirroring.parse_group_or_none, help=mirror)
     parser.add_argument("--vms", choices=(NONE,), help="run no VMs on this node, which then needs no libvirt")
-    parser.add_argument("--old-protocol", action="store_true", help=config.OLD_PROTOCOL)
     steps.add_common_options(parser)
 
 

@@ -34,7 +34,6 @@ def add_arguments(parser: Parser) -> None:
     add.add_argument(
         "--id", type=_parse_node_id, help="node id when adding a single node (default: the lowest unused id from 2)"
     )
-    add.add_argument("--old-protocol", action="store_true", help="has no effect")
     _add_node_options(add)
     edit = verbs.add_parser("edit", help="change the name, priority, replication or address of a node")
     edit.add_argument("node", metavar="NODE", help="id or name")

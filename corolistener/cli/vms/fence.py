@@ -5,7 +5,7 @@ import argparse
 
 from corolistener.answers.changes import Confirmed
 from corolistener.answers.vms import Vm
-from corolistener.cli.common import countdown, session, waiting
+from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
@@ -55,11 +55,7 @@ def _confirm_node_is_off(args: argparse.Namespace, node: int) -> int:
     print(replace_control_characters(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
     if not args.yes and session.is_interactive():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
-        agreed = countdown.ask_yes_no(f"Is the power off on {name}, or was it reset after it was lost?")
-        if agreed is None:
-            raise session.no_answer_error()
-        if not agreed:
-            raise RequestRefused("cancelled", "cancelled; nothing was changed")
+        session.require_confirmation(f"Is the power off on {name}, or was it reset after it was lost?")
     answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:
         print(f"{name} is confirmed to run no VMs")

@@ -78,7 +78,7 @@ def _plan_named_losses(args: argparse.Namespace) -> int:
         which = " and ".join(vm_text.node_name(names, node) for node in lost)
         stopped = unprotected_text.stopped_vm_lines(others, lost, names)
         print_lines([*stopped, *vm_text.forecast_lines(planned, names, f"if {which} were lost")])
-        if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
+        if planned["placements"] and (times := planned.get("endurance")):
             when = failover_time.describe_restart_time(times)
             print(f"the VMs of a dead node fail over {when}")
     return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

@@ -16,10 +16,7 @@ def _fetch_migration_progress(daemon: Client) -> dict[str, float]:
     """Return the part of its memory that each migration from this node has sent. Other nodes do not know that."""
     if not can_redraw():
         return {}
-    try:
-        answer: Statistics = daemon.request("statistics", {})
-    except RequestRefused:  # an older daemon
-        return {}
+    answer: Statistics = daemon.request("statistics", {})
     begun = (each for each in answer["migrations"] if each["sent_bytes"])
     return {each["vm"]: each["sent_bytes"] / (each["sent_bytes"] + each["left_bytes"]) for each in begun}
 

@@ -40,7 +40,7 @@ def nfs_client_names(known: Known) -> dict[str, str]:
 
 
 def list_field(known: Known, field: str) -> list[str]:
-    """Return ADDRESSES or UNWATCHED. Release 0.4.0 announces neither."""
+    """Return ADDRESSES or UNWATCHED."""
     found: list[str] = json.loads(dict(known.later).get(field, "[]"))
     return found
 

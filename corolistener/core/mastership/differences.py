@@ -19,7 +19,7 @@ NO_VMS = "vms.enabled"
 def find_setting_differences(s: MastershipScope) -> list[Difference]:
     """Return the settings in which other members differ from this node, ordered by node and setting.
 
-    A member that reports no settings runs an older version of the program, and is skipped.
+    A member that reports no settings is skipped.
     """
     here = dict(s.config.relied_on)
     found: list[Difference] = []

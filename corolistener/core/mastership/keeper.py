@@ -18,7 +18,7 @@ from corolistener.ids import Instant
 
 def on_holdings_found(s: MastershipScope, event: HoldingsFound) -> None:
     """Adopt the deadline of the previous daemon process. If that process held the service lock, it had the right to run the
-    service, and this process inherits the right. An earlier release leaves no deadline."""
+    service, and this process inherits the right."""
     s.keeper.deadline = event.deadline or Instant(0)
     s.holders.sole = Lock.SERVICE in event.locks and event.deadline != 0
 

@@ -72,11 +72,11 @@ class Health:
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
     - `server`: True if the member's settings name a PostgreSQL server.
-    - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs); '' from an earlier release.
+    - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs).
     - `findings`: the result of the member's self-check; None before the first.
     - `tried`: the definitions that the member's capacity answers for; '' if the member makes no trial starts.
     - `lacks_watchdog`: True if the member offers no capacity because its required watchdog is missing.
-    - `wired`, `cardless`: a hypervisor's bridges that lead to a card, and its other bridges. Both are empty from 0.7.0.
+    - `wired`, `cardless`: a hypervisor's bridges that lead to a card, and its other bridges.
     """
 
     gave_up: bool = False

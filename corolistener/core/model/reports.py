@@ -95,7 +95,7 @@ class Report:
     - `has_run`: True if the member has seen the instance run at the end of its migration to there.
     - `memory`: what the source of a migration knows about the instance's memory.
     - `brought`: True if the member has brought the instance into the cluster, and would go on with it (safety rule 56).
-    - `booting`: True while later VMs wait for the guest (core/vms/boots). 0.7.0 neither sends nor reads it.
+    - `booting`: True while later VMs wait for the guest (core/vms/boots).
     - `unheeded`: why the member has given up the shutdown for which the VM's row asks. 0.8.0 neither sends nor reads it.
     """
 
@@ -168,7 +168,7 @@ class Inventory:
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
-    `unprotected_named` has the first of them, each with the reason. 0.7.0 does not send it, and no decision reads it.
+    `unprotected_named` has the first of them, each with the reason. No decision reads it.
     `requested` names the VMs of any node whose stored definitions the node lacks.
     `forced` names the VMs whose last shutdown on the node has ended with a cut of their power, each with its generation.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.

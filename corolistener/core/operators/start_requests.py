@@ -81,7 +81,7 @@ def _ineffective_force_warning(s: OperatorsScope, row: Placed, request: StartReq
 
 
 def _blank_state_warning(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
-    """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
+    """Return a warning if `--force` starts a VM without its state."""
     away = request.node not in (NodeId(0), row.node) or not presence.is_present(s, row.node)
     blank = holds.blank_state_warning(row.vm) if away and request.force and not request.blank_state else ""
     return blank and f"{row.vm.name} starts {blank}"

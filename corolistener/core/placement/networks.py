@@ -2,7 +2,7 @@
 
 A bridge can boot without its card, for example when an upgrade renames the card. No running VM moves to such a bridge. A VM
 that is down starts there if it fits nowhere else, but `plan` does not count on that. The comparison needs a member whose bridge
-has its card, and which runs a release after 0.7.0. It omits Open vSwitch, and does not affect the choice of the master.
+has its card. It omits Open vSwitch, and does not affect the choice of the master.
 
 A host whose firewall certainly drops a bridge's packets gets no VM on that bridge. Its own VMs stay, and can start there.
 

@@ -46,7 +46,7 @@ class Hello:
     - `starting`: True if the sender has not yet seen a master that could act.
     - `unable`: why the sender cannot take the duties of a master.
     - `protocol`: the highest protocol level that the sender supports (core/model/levels).
-    - `pid`: the sender's process id; 0 in older versions (core/membership/processes).
+    - `pid`: the sender's process id; 0 from a daemon that is too old (core/membership/processes).
     - `relied_on`: the sender's settings that other members rely on (core/mastership/differences).
     - `lease_ms`, `grace_ms`, `watchdog_ms`: the timeouts after which the sender, if lost, has suspended its VMs or is reset.
       `lease_ms` is 0 if the sender announces no timeouts. `watchdog_ms` is 0 if no watchdog is armed.
@@ -110,7 +110,7 @@ class Hello:
     """The Unix time at which the sender entered this ring. Used as `arrival` if the sender is new or is
     rejoining the cluster."""
     fences: tuple[NodeId, ...] | None = None
-    """The nodes that the sender can fence; None in older versions."""
+    """The nodes that the sender can fence; None if it does not say."""
     agents_by_name: tuple[NodeId, ...] = ()
     """The nodes whose fence agents on the sender depend on the node's name."""
     health: Health = Health()

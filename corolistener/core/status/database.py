@@ -58,7 +58,7 @@ def _replication_warnings(s: StatusScope, found: list[Replica], sync: int) -> tu
     if replicas.primary_server(s) is None:
         if s.elected.master in s.databases.reports:
             return ("the database has no primary",)
-        # A master of an earlier release reports nothing.
+        # The master has not reported yet.
         return _broken_standby_warnings([each for each in standbys if each.state != databases.UNKNOWN])
     warnings = list(_broken_standby_warnings(standbys))
     receiving = sum(each.state in (databases.STREAMING, replicas.REPLAY_LAGGING, databases.PAUSED) for each in standbys)

@@ -251,7 +251,6 @@ def _describe_ledger(s: StatusScope) -> Ledger:
         "stored": str(replica.stored),
         "open": replica.open,
         "committed": committed,
-        "stable": committed,
         "placements": len(replica.ledger.placements),
         "doubt": replica.doubt or None,
         "waits": failover.why_ledger_waits(s) or None,

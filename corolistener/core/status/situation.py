@@ -110,7 +110,7 @@ def _does_master_serve(s: StatusScope, has_duties: bool) -> bool:
 
 def _do_all_duties_work(s: StatusScope, report: tuple[DutyHealth, ...]) -> bool:
     if database_hosts.has_cluster_a_database(s) and all(each.duty != DATABASE for each in report):
-        return False  # a master of an earlier release does not know that it lacks the database
+        return False  # the master has not reported the database
     return all(each.condition in (Condition.OK, Condition.UNWATCHED) for each in report)
 
 

@@ -25,7 +25,7 @@ def describe_nodes(s: StatusScope, nodes: Iterable[NodeId]) -> list[Unprotected]
 
 
 def describe_node(s: StatusScope, node: NodeId) -> Unprotected:
-    """Return the node's VMs that are not in the ledger. A member of 0.7.0 counts them all, but names only some."""
+    """Return the node's VMs that are not in the ledger."""
     if node not in s.group.present:
         only_votes = carriers.has_hypervisor(s, node) is False
         return {"node": node, "count": 0, "vms": [], "unknown": "" if only_votes else ABSENT}

@@ -165,7 +165,6 @@ def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: It
         "uuid": vm.uuid,
         "troubles": troubles,
         "instances": instances,
-        "copies": [{**each, "stray": each["rogue"]} for each in instances],
         "owed": bool(why),
         "why": why,
         "kind": why or notable_kind_of(s, row, state, members),

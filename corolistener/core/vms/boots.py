@@ -5,8 +5,7 @@ whose VMs wait for that report also counts the time, because the report can outl
 it. Both read the boot wait from the VM's row each time, so a new value applies at once. Nothing is stored: if the instance or
 the daemon goes, the wait ends early.
 
-The waits of several start orders add up. A booting VM takes none of the `parallel_starts`. A node with 0.7.0 keeps the option,
-but does not wait, and its guests are not awaited.
+The waits of several start orders add up. A booting VM takes none of the `parallel_starts`.
 """
 
 from collections.abc import Iterable

@@ -29,7 +29,7 @@ from corolistener.effects.store.record import Moment, Record
 from corolistener.host import trust
 from corolistener.logs.catalogue import CATALOGUE, HISTORY, severity_of
 from corolistener.logs.line import format_code_and_fields, mentioned_nodes, node_id_fields
-from corolistener.wire import former, redact
+from corolistener.wire import redact
 
 MOST_WAITING = 10_000
 STDERR = 2
@@ -136,14 +136,13 @@ class Log:
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
         """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
-        fields = former.with_former_fields(code, tuple((name, redact.mask_url_passwords(value)) for name, value in fields))
+        fields = tuple((name, redact.mask_url_passwords(value)) for name, value in fields)
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, mentioned_nodes(code, fields)))
         if self.shows(code, severity):
-            for name in filter(None, (code, former.CODES.get(code))):
-                record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(name, fields), (), None)
-                record.created = moment.wall
-                self._logger.handle(record)
+            record = self._logger.makeRecord("corolistener", severity, "", 0, _Line(code, fields), (), None)
+            record.created = moment.wall
+            self._logger.handle(record)
 
     def reopen(self) -> None:
         """Open the log file again after logrotate has moved it. Blocks, so call it in a thread."""

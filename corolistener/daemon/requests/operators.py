@@ -492,8 +492,7 @@ class Operators:
 
     @verb("join-token")
     async def _handle_join_token(self, request: Request) -> JoinToken:
-        """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list.
-        `old_protocol` has no effect."""
+        """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list."""
         adds = requests.parse_whole_number(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")

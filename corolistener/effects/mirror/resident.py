@@ -44,7 +44,7 @@ exec "$original" "$@"
 
 def _wrapper_path() -> Path:
     """Return the path of the script that the kernel calls instead of drbdadm. `helper.why_helper_is_unusable` accepts this
-    name, also in 0.6.0."""
+    name."""
     return DIRECTORY / "drbdadm"
 
 

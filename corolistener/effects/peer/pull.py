@@ -43,7 +43,7 @@ DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
 """Error text for a connection that closed without a reply. The other node may have changed the nodelist nevertheless."""
-TOO_OLD = "it runs a release before 0.2.0: upgrade it"
+TOO_OLD = "its release is too old: upgrade it"
 """Error text for a server that offers only version 1 of the protocol."""
 
 

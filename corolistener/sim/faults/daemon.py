@@ -37,7 +37,7 @@ def _restart_as_upgrade(world: World, node: NodeId, words: Sequence[str]) -> Non
     - from the end of the old process to the start of the new process;
     - from the moment when the new process connects to corosync until the hypervisor reports the node's capacity.
 
-    With the third word `announced`, the old process tells the members, as releases from 0.4.0 on do.
+    With the third word `announced`, the old process tells the members.
     """
     pause, late = map(int, words[:2])
     if node not in world.daemons:

@@ -36,7 +36,6 @@ from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.world import vocabulary
 from corolistener.sim.world.world import World
-from corolistener.wire import former
 
 FAULTS = BASIC_FAULTS | MESSAGE_FAULTS | SERVICE_FAULTS
 """The faults from which every random run draws. A change of this table changes the plan of every seed."""
@@ -87,7 +86,6 @@ def parse_fault_entry(line: str) -> Entry:
     if found is None:
         raise ValueError("a fault reads: at 1500ms [when CONDITION] FAULT NODE [WORD ...] [for 3000ms]")
     at, when, fault, target, words, lasts = found.groups()
-    fault, when = former.FAULTS.get(fault, fault), former.CONDITIONS.get(when, when)
     if fault not in ALL_FAULTS:
         raise ValueError(f"no fault named {fault!r}; one of {', '.join(ALL_FAULTS)}")
     if when is not None and when not in ALL_CONDITIONS:

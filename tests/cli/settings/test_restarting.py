@@ -67,14 +67,6 @@ def test_while_a_node_is_away_the_refused_command_is_neither_advised_nor_offered
     assert "settings restart" not in got.err
 
 
-def test_with_an_earlier_release_nothing_is_restarted(typed, cluster):
-    cluster.failing[13] = pull.CLOSED
-    got = typed("settings", "restart")
-    assert (got.status, cluster.restarted) == (1, [])
-    assert "n13 is not ready: it does not know this request" in got.err
-    assert "run `systemctl restart corolistener` on n7, n9 and n13" in got.err
-
-
 def test_nothing_is_restarted_during_a_migration(typed, cluster):
     cluster.moving.append({"name": "web", "to": 9})
     assert "nothing is restarted: web is moving" in typed("settings", "restart").err

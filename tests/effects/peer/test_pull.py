@@ -215,7 +215,7 @@ REFUSAL = wire.frame(wire.Refusal("x", "go\naway \x1b[31m"))
     [
         (closing, "the connection was closed"),
         (saying(b"HTTP/1.1 400 Bad Request\r\n\r\n"), "not a frame of config pull: 1213486160 bytes announced"),
-        (saying(wire.frame(wire.Greeting(bytes(wire.NONCE_BYTES)))), "it runs a release before 0.2.0"),
+        (saying(wire.frame(wire.Greeting(bytes(wire.NONCE_BYTES)))), "its release is too old"),
         (saying(b"\0\0\0\x02\xc0\xc0"), "not a frame of config pull"),
         (saying(wire.frame(wire.new_greeting()), b"\xff\xff\xff\xff"), "not a frame of config pull"),
         (saying(wire.frame(wire.new_greeting()), wire.frame(wire.new_greeting())), "not a frame of config pull"),

@@ -1,18 +1,13 @@
 """A cluster from `init` and `join`, in which one node has no replica: the service runs only where the database is."""
 
 import json
-import subprocess
 from typing import Any
-
-import pytest
-from released.trees import oldest_member, tree
 
 from lab import debian_postgres as debian
 from lab.cluster import Node, wait_for
 from lab.conftest import MakeCluster
 from lab.debian_postgres import LIMIT_S, count, sql, streaming
 from lab.install.test_init import ended, founded, fresh, typed
-from lab.machine import CHECKOUT
 from lab.stories import master_is, noted, status
 
 
@@ -65,30 +60,3 @@ def test_the_standby_takes_over_and_the_node_without_a_replica_never_serves(make
         assert "this node has no replica" in node.cli("status", check=False).stdout
         assert incident(node)["ms"] is None
     assert not second.service_log()
-
-
-@pytest.mark.long
-def test_the_upgrade_mends_a_cluster_that_serves_without_its_database(make_cluster: MakeCluster) -> None:
-    if (release := tree("bd7c233d")) is None:
-        pytest.skip("this checkout lacks the release")
-    subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
-    last = tree(oldest_member())
-    for each in (release, last):
-        if not (each / ".venv").exists():
-            (each / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there
-    first, second, third = nodes = fresh(make_cluster, 3)
-    for node in nodes:
-        node.release = release
-    by_the_manual(nodes)
-    lose(first, second)
-    wait_for(second.service_running, "that release serves without the database", LIMIT_S)
-    for next_release in (last, None):
-        for node in (third, second):
-            node.cli("prepare-restart")
-            node.stop_daemon()
-            node.release = next_release
-            node.start_daemon()
-            wait_for(lambda node=node: status(node).get("quorate"), f"{node.name} is back", LIMIT_S)
-    master_is(first.cluster, third, limit=LIMIT_S)
-    assert debian.primary(third)
-    assert count(third) == "1"

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from released.trees import HERE, RELEASES, last_refused_release, oldest_member, tree
+from released.trees import RELEASES, last_refused_release, oldest_member, tree
 
 import corolistener
 from lab.machine import CHECKOUT
@@ -18,8 +18,8 @@ from lab.waiting import wait_for
 FIRST, SECOND = "fcaa2b9", "8fce17c4"
 """They have no shared settings, and the first has no event store."""
 IN_GATE = last_refused_release()
-SHARED_KEYS = ("vms.hold_off_s", "cluster.self_check_s")
-"""Releases up to 0.7.0 store the second behind a mark."""
+SHARED_KEYS = {"vms.hold_off_s": (FIRST, SECOND), "cluster.self_check_s": (FIRST, SECOND, "bd7c233d", "9b847e69")}
+"""Each key, with the releases that cannot share it. Releases up to 0.7.0 store the second behind a mark."""
 
 
 def built(commit: str) -> Path:
@@ -113,8 +113,7 @@ def start_this_version(node: Node) -> None:
 def test_a_cold_upgrade_keeps_everything(machine_can: None, commit: str) -> None:
     """The steps are those that the package prints when it refuses to skip a release."""
     has_events = commit != FIRST
-    surface = (HERE / commit / "surface.txt").read_text()
-    shared = [key for key in SHARED_KEYS if f"setting {key}\n" in surface and commit not in (FIRST, SECOND)]
+    shared = [key for key, lacking in SHARED_KEYS.items() if commit not in lacking]
     with cluster_of(built(commit)) as made:
         n1, n2, n3 = made.cluster.nodes
         for name, node in (("web", n2), ("db", n1), ("spare", n1)):

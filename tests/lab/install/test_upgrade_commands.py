@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from released.trees import RELEASES, tree
+from released.trees import oldest_member, tree
 
 from lab.machine import CHECKOUT
 from lab.node import Node
@@ -14,7 +14,7 @@ from lab.vm_stories import vms
 
 pytestmark = pytest.mark.long
 READING = ("-l", "status", "vm list", "vm show web", "node list", "plan --lose 1", "config log")
-CLIENT = "from corolistener.client import connect; print(connect().status()['ledger']['stable'])"
+CLIENT = "from corolistener.client import connect; print(connect().status()['ledger']['committed'])"
 
 
 def source(commit: str) -> Path:
@@ -29,30 +29,25 @@ def operate(node: Node, commands: Path, to: int) -> None:
         return node.run([*python, "-m", "corolistener", *command.split()], timeout=180).stdout
 
     assert all(map(typed, READING))
-    assert [each["stray"] for each in json.loads(typed("vm show web --json"))["copies"]] == [False]
+    assert [each["rogue"] for each in json.loads(typed("vm show web --json"))["instances"]] == [False]
     assert node.run([*python, "-c", CLIENT]).stdout in ("True\n", "False\n")
     for command in ("maintenance 1 on", "maintenance 1 off", f"vm set web --priority {to}", f"vm migrate web --to {to}"):
         typed(command)
     assert json.loads(typed("vm show web --json"))["node"] == to
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_these_commands_with_the_daemons_of_a_release(machine_can: None, release: str) -> None:
-    unknown = {"migrate_tls": None} if release == "fcaa2b9" else {}
-    with vms(fencing=PATIENT, release=source(release), vms=unknown) as made:
+def test_these_commands_with_the_daemons_of_the_previous_release(machine_can: None) -> None:
+    with vms(fencing=PATIENT, release=source(oldest_member())) as made:
         n1, n2, _ = made.cluster.nodes
         made.start("web", n1)
         operate(n2, CHECKOUT, 2)
         assert all(n2.cli("why", *about.split()).stdout for about in ("master", "vm web", "node 1"))
         assert "Traceback" not in n2.cli("check", check=False).stderr
-        done = n2.cli("nodes", check=False)
-        assert done.returncode == 0 or (done.stderr.count("\n") == 1 and "the daemon is older" in done.stderr)
+        assert n2.cli("nodes").stdout
 
 
-def test_the_commands_of_each_release_with_these_daemons(machine_can: None) -> None:
+def test_the_commands_of_the_previous_release_with_these_daemons(machine_can: None) -> None:
     with vms(fencing=PATIENT) as made:
         n1, n2, _ = made.cluster.nodes
         made.start("web", n1)
-        n2.run(["sed", "-i", "/^migrate_tls/d", "/etc/corolistener/corolistener.toml"])  # the first release lacks this key
-        for number, release in enumerate(RELEASES):
-            operate(n2, source(release), 2 + number % 2)
+        operate(n2, source(oldest_member()), 2)

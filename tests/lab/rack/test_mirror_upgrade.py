@@ -1,7 +1,4 @@
-"""A mirrored pair goes from 0.6.0 over the previous protocol level to this package under writing guests.
-
-It then survives what loses writes with 0.6.0.
-"""
+"""A mirrored pair goes from the previous release to this package under writing guests, and then survives faults."""
 
 import shutil
 
@@ -15,34 +12,20 @@ from lab.rack.mirror_story import LIMIT_S, Story
 from lab.rack.test_mirror_events import STILL_S, cut_link
 from lab.rack.updates import await_new_keepers, install
 
-FIRST_WITH_MIRRORS = "bd1d9186"
 PERMITS = "find /run/corolistener-mirror -name '*.permit'"
 
 
 @pytest.fixture(scope="module")
 def upgraded(package, tmp_path_factory):
-    last = packages.build(tmp_path_factory.mktemp("last"), oldest_member())
-    with MirrorRecipe(packages.build(tmp_path_factory.mktemp("former"), FIRST_WITH_MIRRORS)) as rack:
+    with MirrorRecipe(packages.build(tmp_path_factory.mktemp("former"), oldest_member())) as rack:
         rack.found()
         story = Story(rack)
         shutil.copy(package, rack.lab.directory / "good.deb")
-        shutil.copy(last, rack.lab.directory / "last.deb")
         for node in rack.nodes:
-            node.sh("cd /run/corolistener-mirror; printf 0123456789abcdef | tee mirror-web.permit mirror-gone.permit")
-        for name in ("last", "good"):
-            for node in rack.nodes:
-                install(node, name)
-                await_new_keepers(rack)
+            install(node, "good")
+            await_new_keepers(rack)
         story.end()
         yield rack
-
-
-def test_the_running_mirrors_have_the_new_options_and_no_stale_permit(upgraded):
-    upgraded.repair()
-    for node in upgraded.nodes:
-        assert node.sh("drbdsetup show").count("call-local-io-error") == len(upgraded.scribes)
-        assert not node.sh(PERMITS)
-        upgraded.wait_for(lambda node=node: node.sh("drbdsetup show").count("6433") == len(upgraded.scribes), "large logs")
 
 
 def test_the_only_current_disk_dies_under_an_idle_guest(upgraded):

@@ -3,12 +3,11 @@
 import json
 
 import pytest
-from released.trees import oldest_member, tree
 
 from lab import guest_agent
-from lab.install.test_upgrade import one_ledger, switch
+from lab.install.test_upgrade import one_ledger
 from lab.node import Node
-from lab.stories import PATIENT, noted
+from lab.stories import noted
 from lab.vm_stories import vms
 from lab.waiting import stays, wait_for
 
@@ -61,27 +60,3 @@ def test_a_later_vm_starts_when_the_agent_connects_or_the_time_is_over() -> None
 
         set_boot_wait(n1, "db", "none", 0)
         assert "boot-wait" not in n1.hypervisor.virsh("dumpxml", "--inactive", "db")
-
-
-def test_the_previous_release_keeps_the_boot_wait() -> None:
-    previous = tree(oldest_member()) or pytest.skip("this checkout has no history")
-    with vms(fencing=PATIENT) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("db", n1)
-        made.start("web", n2)
-        n1.cli("vm", "set", "web", "--order", "1")
-        set_boot_wait(n1, "db", "600", 600)
-        for node in (n2, n3):
-            switch(made, node, previous)
-        assert "older version" in n1.cli("vm", "set", "db", "--boot-wait", "5", check=False).stderr
-
-        n1.cli("vm", "restart", "db", "--force")
-        assert described(n1, "db")["booting"]
-        n1.cli("vm", "restart", "web", "--force")  # its old daemon does not wait
-        n1.cli("vm", "migrate", "db", "--to", "2")
-        n1.cli("vm", "set", "db", "--priority", "3")
-        wait_for(lambda: described(n1, "db")["priority"] == 3, "the old daemon has rewritten the policy")
-        one_ledger(made)
-        assert described(n1, "db")["boot_wait_s"] == 600
-        assert 'boot-wait="600"' in n2.hypervisor.virsh("dumpxml", "--inactive", "db")
-        assert not [line for node in made.cluster.nodes for line in noted(node, "bad-message")]
