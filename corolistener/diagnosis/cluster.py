@@ -160,7 +160,7 @@ def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
 def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
     """A verdict that the rules about the quorum, a half and a lost node's VMs do not show."""
     verdict = answers["verdict"]
-    if verdict is None or verdict["state"] != "needs-operator" or not answers["quorate"] or answers["alone"]:
+    if verdict["state"] != "needs-operator" or not answers["quorate"] or answers["alone"]:
         return
     if verdict["why"] == "held" or _is_on_hold(answers):
         return

@@ -82,6 +82,8 @@ STATUS: dict[str, Any] = {
     "differences": [],
     "missing_links": [],
     "corosync_stopped": False,
+    "verdict": {"state": "acts", "why": None, "nodes": [], "text": ""},
+    "watchdog": {"state": "off", "device": "", "why": ""},
     "database": None,
     "health": {
         "duties": [],

@@ -38,7 +38,7 @@ INFORMATION = {
     "health": "checked",
     "health.devices": "restarts",
     "database": "system primary synchronous replicas overrulable",
-    "ledger": "version stored committed stable placements owner without",
+    "ledger": "version stored committed placements owner without",
     "arbiter": "holders without",
     "drills": "at",
     "verdict": "nodes",

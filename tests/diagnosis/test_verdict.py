@@ -49,7 +49,8 @@ def test_the_verdict_names_the_cause(code, start):
 def test_an_unprotected_vm_is_a_reservation():
     given = healthy()
     given["vms"]["unprotected"] = 1
-    assert first_line(given) == "No fault, but 1 VM is not protected"
+    given["vms"]["unprotected_by_node"] = [{"node": 1, "count": 1, "vms": [{"name": "a", "why": ""}], "unknown": ""}]
+    assert first_line(given) == "No fault, but a on alpha is not protected"
 
 
 @pytest.mark.parametrize("missing", ["vms", "failover", "tolerance"])

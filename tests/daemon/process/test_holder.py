@@ -4,12 +4,15 @@ import os
 import select
 import signal
 import socket
+import struct
 from pathlib import Path
 
 import pytest
 
-from corolistener.daemon.process.holder import CREDENTIALS, Holder
+from corolistener.daemon.process.holder import Holder
 from corolistener.effects.fencing import holder_program, watchdog_loan, watchdog_sysfs
+
+CREDENTIALS = struct.Struct("iII")  # struct ucred: pid, uid, gid
 
 
 def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp_path):

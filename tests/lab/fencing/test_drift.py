@@ -135,13 +135,13 @@ def test_the_keepers_of_one_release_hold_beside_the_daemons_of_the_other(previou
         wait_for(lambda: all(status(node).get("hold") == "ready" for node in made.on), "every daemon sees its hold")
         assert "keeper is too old" not in n3.cli("check", check=False).stdout
         lose_daemons(n3)
-        shell(n3, SNAPSHOT.format("web", "nightly"))
+        shell(n3)(SNAPSHOT.format("web", "nightly"))
         await_tie(n1, "web")
         stays(lambda: holds(n3) and not shown(n1, "db")["bound"], "n3 is held, and db is not tied", 10)
         assert list(map(keepers, made.on)) == before
         n3.power_off()
         holder(made, "db")
-        assert shown(n1, "web")["why"] == "disks"
+        stays(lambda: not any("web" in node.hypervisor.processes() for node in made.on), "web waits", 3)
 
 
 @pytest.mark.long
