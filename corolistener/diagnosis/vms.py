@@ -9,6 +9,7 @@ from corolistener.core.placement.obstacles import format_loss_of
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
+from corolistener.history.overview import is_waiting_to_run
 from corolistener.text import hold_text, render, unprotected_text, vm_text
 
 NOT_PROTECTED = "not protected"
@@ -47,6 +48,8 @@ def level_of_vm(vm: Vm) -> str:
     if vm.get("writes_frozen"):
         return RULES["mirror-frozen"].level
     kind = vm["kind"] or vm["why"]
+    if not kind and is_waiting_to_run(vm) and vm["pause"] != "busy":
+        kind = vm["state"]
     if code := _problem_code(kind, [vm]):
         return RULES[code].level
     if vm["storage_problem"]:

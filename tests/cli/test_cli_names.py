@@ -86,7 +86,7 @@ def test_a_node_that_shuts_down_is_named_as_the_cause_of_its_maintenance(typed: 
         (True, (), "y\n", True),
         (True, (), "\n", False),
         (True, (), "no\n", False),
-        (True, (), "", False),
+        (True, (), "\x04", False),
         (True, ("--yes",), "", True),
         (False, (), "", True),
     ],
@@ -108,7 +108,7 @@ def test_a_confirmation_shows_the_machine_and_asks_on_a_terminal(
     assert done.out.startswith("n2 (172.31.224.3) has these VMs: db\n")
     assert ("Is the power off on n2" in done.out) is (terminal and not words)
     assert done.status == (0 if confirms else 1)
-    assert ("--yes" in done.err) is not (confirms or bool(answer))
+    assert ("--yes" in done.err) is (answer == "\x04")
     scene.play("advance 15s")
     assert ("db is running on n" in typed("why", "vm", "db").out) is confirms
 

@@ -36,6 +36,7 @@ node:         n7, id 7, 172.31.224.72
 ring:         7.24, epoch 24.0
 role:         master
 lease:        valid for 4.2 s
+watchdog:     not in use: no VM runs here that other nodes may start
 config:       version 3 (9f9f9f9f) is in force
 ledger:       version 24.1.7, 12 VMs placed
 

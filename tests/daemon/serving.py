@@ -83,7 +83,7 @@ STATUS: dict[str, Any] = {
     "missing_links": [],
     "corosync_stopped": False,
     "verdict": {"state": "acts", "why": None, "nodes": [], "text": ""},
-    "watchdog": {"state": "off", "device": "", "why": ""},
+    "watchdog": {"state": "idle", "device": "absent", "why": "harmless"},
     "database": None,
     "health": {
         "duties": [],

@@ -168,7 +168,12 @@ class Scene:
         sessions.register_verbs(Drills(self.operators))
         sessions.register_verbs(MirrorRequests(self.operators))
         serve_unprotected_vms(self.operators, sessions)
+        sessions.handlers["revision"] = self._handle_revision
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
+
+    async def _handle_revision(self, request: object) -> dict[str, int]:
+        """The real verb needs an event store. Here, anything may have changed whenever time has passed."""
+        return {"revision": self.teller.w.heap.now}
 
     async def live(self) -> None:
         while True:

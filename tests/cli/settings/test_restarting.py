@@ -48,7 +48,7 @@ def cluster(root, daemon, monkeypatch):
 
 @pytest.mark.parametrize(
     ("flags", "typing", "restarted"),
-    [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
+    [((), None, []), ((), "\n", []), ((), "\x04", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
 )
 def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, keyboard, flags, typing, restarted):
     monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: typing is not None)

@@ -188,7 +188,7 @@ def test_there_is_no_service_unless_vmmanager_is_installed(typed, root, manager,
     ("virtual", "device", "answer", "offered", "used"),
     [
         (False, False, "y\n", True, True),
-        (False, False, "", True, False),
+        (False, False, "\x04", True, False),
         (True, False, "y", False, False),
         (False, True, "y", False, False),
     ],
