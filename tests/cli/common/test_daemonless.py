@@ -64,7 +64,7 @@ def test_the_error_of_a_failed_start_comes_with_the_advice_to_start(typed, root,
     code = "import sys; sys.modules['corolistener.daemon'] = None; import corolistener.__main__"
     subprocess.run([sys.executable, "-c", code, "run", "--config", f"{root}/corolistener.toml"], check=False)
     error = typed("status").err
-    assert "its last start failed: ModuleNotFoundError: No module named 'corolistener.daemon" in error
+    assert "its last start failed: ModuleNotFoundError: import of corolistener.daemon halted" in error
     assert "`systemctl start corolistener`" in error
 
 
