@@ -15,7 +15,8 @@ import sys
 from corolistener.settings import editing, schema, shared
 settings = schema.load(sys.argv[1])
 assert settings.fencing.watchdog_timeout_ms == 120000
-text = editing.with_values(shared.toml_body(shared.read_installed(settings.shared.path)), {"vms.tolerate": 1, "fencing.margin_ms": 2000})
+before = shared.toml_body(shared.read_installed(settings.shared.path))
+text = editing.with_values(before, {"vms.tolerate": 1, "fencing.margin_ms": 2000})
 sys.stdout.buffer.write(shared.add_version_header(text, 2, "n2"))
 """
 
