@@ -68,7 +68,6 @@ STATUS: dict[str, Any] = {
         "stored": "24.1.7",
         "open": True,
         "committed": True,
-        "stable": True,
         "placements": 12,
         "doubt": None,
         "waits": None,
@@ -83,6 +82,8 @@ STATUS: dict[str, Any] = {
     "differences": [],
     "missing_links": [],
     "corosync_stopped": False,
+    "verdict": {"state": "acts", "why": None, "nodes": [], "text": ""},
+    "watchdog": {"state": "idle", "device": "absent", "why": "harmless"},
     "database": None,
     "health": {
         "duties": [],

@@ -15,14 +15,15 @@ import sys
 from corolistener.settings import editing, schema, shared
 settings = schema.load(sys.argv[1])
 assert settings.fencing.watchdog_timeout_ms == 120000
-text = editing.with_values(shared.body(shared.read(settings.shared.path)), {"vms.tolerate": 1, "fencing.margin_ms": 2000})
-sys.stdout.buffer.write(shared.stamped(text, 2, "n2"))
+before = shared.toml_body(shared.read_installed(settings.shared.path))
+text = editing.with_values(before, {"vms.tolerate": 1, "fencing.margin_ms": 2000})
+sys.stdout.buffer.write(shared.add_version_header(text, 2, "n2"))
 """
 
 
 @pytest.mark.long
 def test_the_previous_release_reads_and_changes_them(tmp_path):
-    if (tree := trees.tree("4027e11c")) is None:
+    if (tree := trees.tree(trees.oldest_member())) is None:
         pytest.skip("this checkout lacks the release")
     own = tmp_path / "corolistener.toml"
     own.touch()

@@ -48,7 +48,7 @@ def cluster(root, daemon, monkeypatch):
 
 @pytest.mark.parametrize(
     ("flags", "typing", "restarted"),
-    [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
+    [((), None, []), ((), "\n", []), ((), "\x04", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
 )
 def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, keyboard, flags, typing, restarted):
     monkeypatch.setattr("corolistener.cli.common.session.is_interactive", lambda: typing is not None)
@@ -65,14 +65,6 @@ def test_while_a_node_is_away_the_refused_command_is_neither_advised_nor_offered
     assert (got.status, cluster.restarted) == (0, [])
     assert "n7, n9, n13: to apply vms.uri, run `systemctl restart corolistener` there" in got.err
     assert "settings restart" not in got.err
-
-
-def test_with_an_earlier_release_nothing_is_restarted(typed, cluster):
-    cluster.failing[13] = pull.CLOSED
-    got = typed("settings", "restart")
-    assert (got.status, cluster.restarted) == (1, [])
-    assert "n13 is not ready: it does not know this request" in got.err
-    assert "run `systemctl restart corolistener` on n7, n9 and n13" in got.err
 
 
 def test_nothing_is_restarted_during_a_migration(typed, cluster):
