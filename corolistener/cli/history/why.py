@@ -148,7 +148,9 @@ def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield render.NO_QUORUM
     elif args.at is None:
         yield from _explain_other_hosts(args.config, found, facts.nodes)
-    if found["why"] == "no-proof" and not facts.alone:
+    if found["why"] == "no-proof" and found["to"] is not None:
+        yield "it was migrating: `corolistener status` names the node that is not proven off"
+    elif found["why"] == "no-proof" and not facts.alone:
         yield why_text.fence_confirm_advice(found["node"], names)
     yield from why_past.explain_last_placement(args.config, args.at, found)
     needs, history = commands.vm_command("show", found["name"]), commands.vm_events_command(found["name"])
