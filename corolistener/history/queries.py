@@ -1,13 +1,14 @@
 """The request `events` and its answer, for the daemon and for the process that merges the stores."""
 
-from typing import Any
+from typing import Annotated, Any
+
+from msgspec import Meta, Struct
 
 from corolistener.answers.history import Event
 from corolistener.effects.store.reader import Row, Wanted
 from corolistener.effects.store.record import escape_for_database
 from corolistener.effects.store.sharing import Newest
-from corolistener.errors import RequestRefused
-from corolistener.wire.control.arguments import format_for_error, parse_bool, parse_node_id
+from corolistener.wire.control.fields import NodeNumber, parse_args
 
 EVENTS_MOST = 100
 CODES_MOST = 20
@@ -15,21 +16,18 @@ FIELD_MOST = 500
 UNREADABLE = "the store cannot be read on this host; `corolistener events` says why"
 
 
+class _EventsArgs(Struct):
+    most: Annotated[int, Meta(ge=1, le=EVENTS_MOST)] = EVENTS_MOST
+    vm: str | None = None
+    node: NodeNumber | None = None
+    codes: Annotated[tuple[str, ...], Meta(max_length=CODES_MOST)] = ()
+    plain: bool = False
+
+
 def parse_request(args: dict[str, Any]) -> Newest:
     """Return the query for the arguments of the verb `events`. Raises RequestRefused."""
-    most = args.get("most", EVENTS_MOST)
-    vm = args.get("vm")
-    codes = args.get("codes", [])
-    if type(most) is not int or not 1 <= most <= EVENTS_MOST:
-        raise RequestRefused("bad-request", f"most: expected 1 to {EVENTS_MOST}, found {format_for_error(most)}")
-    if vm is not None and not isinstance(vm, str):
-        raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(vm)}")
-    if not isinstance(codes, list) or len(codes) > CODES_MOST or not all(isinstance(each, str) for each in codes):
-        raise RequestRefused(
-            "bad-request", f"codes: expected a list of at most {CODES_MOST} codes, found {format_for_error(codes)}"
-        )
-    node = parse_node_id(args, "node") if args.get("node") is not None else None
-    return Newest(Wanted(vm=vm, node=node, codes=tuple(codes)), most, parse_bool(args, "plain", False))
+    asked = parse_args(args, _EventsArgs)
+    return Newest(Wanted(vm=asked.vm, node=asked.node, codes=asked.codes), asked.most, asked.plain)
 
 
 def rows_needed_for(count: int, plain: bool) -> int:

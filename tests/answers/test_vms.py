@@ -221,7 +221,7 @@ def test_what_cannot_be_planned(args: dict[str, Any], code: str) -> None:
 
 @pytest.mark.parametrize("args", [{"names": "a"}, {"names": [1]}, {"after": 1}, {"most": 501}, {"most": -1}, {"node": "n1"}])
 def test_what_cannot_be_listed(args: dict[str, Any]) -> None:
-    with pytest.raises(RequestRefused, match="expected"):
+    with pytest.raises(RequestRefused, match=f"^{next(iter(args))}.*: Expected"):
         frame(cluster(), **args)
 
 

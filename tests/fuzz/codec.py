@@ -15,8 +15,9 @@ from corolistener.daemon.programs.port_table import PortTable
 from corolistener.errors import RequestRefused
 from corolistener.wire import ports
 from corolistener.wire.control.arguments import validate_arguments
+from corolistener.wire.control.fields import parse_args
 from corolistener.wire.control.frames import LENGTH, Decoder, FrameError, compact_json, encode, parse_request
-from corolistener.wire.control.programs import parse_port_message
+from corolistener.wire.control.programs import PortMessage
 
 from .model import VALID
 
@@ -39,7 +40,7 @@ def read(data: bytes, step: int) -> list[str]:
                 for frame in decoder.feed(piece):
                     found.append(str(list(frame)))
                     with contextlib.suppress(RequestRefused):
-                        parse_port_message(frame) if "send" in frame else validate_arguments(*parse_request(frame)[1:])
+                        parse_args(frame, PortMessage) if "send" in frame else validate_arguments(*parse_request(frame)[1:])
                 break
             except FrameError as error:
                 found.append(str(error))
@@ -64,9 +65,7 @@ def holds(data: bytes) -> None:
 def main() -> None:
     import atheris
 
-    modules = {
-        each.__module__ for each in (validate_arguments, PortTable, parse_port_message, ports.decode, Decoder, json.JSONDecoder)
-    }
+    modules = {each.__module__ for each in (validate_arguments, PortTable, parse_args, ports.decode, Decoder, json.JSONDecoder)}
     for each in gc.get_objects():
         if inspect.isfunction(each) and each.__module__ in modules:
             atheris.instrument_func(each)

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 from corolistener.answers.programs import Program, Programs, Subscribed
 from corolistener.daemon.control.verbs import VERBS, verb
-from corolistener.wire.control.arguments import parse_bool
+from corolistener.wire.control.fields import require_line
 from corolistener.wire.control.frames import ADMIN, CLIENT
-from corolistener.wire.control.programs import parse_name
+from corolistener.wire.control.programs import NAME_MOST, Name
 
 Frame = dict[str, Any]
 
@@ -116,12 +116,12 @@ class Sessions:
             callback(event)
 
     @verb("subscribe", CLIENT, exclusive=True)
-    async def _handle_subscribe(self, request: Request) -> Subscribed:
+    async def _handle_subscribe(self, request: Request, name: Name | None = None, voter: bool = True) -> Subscribed:
         """Send the events to this session. Optional: `name` of the program, and `voter`: false if it does not vote on
         shutdowns."""
-        session, voter = request.session, parse_bool(request.args, "voter", True)
-        if "name" in request.args:
-            session.name = parse_name(request.args)
+        session = request.session
+        require_line("name", name, NAME_MOST)
+        session.name = name or session.name
         if not session.subscribed:
             session.subscribed, session.voter = True, voter
             for callback in self.on_subscribe:

@@ -4,6 +4,9 @@ import asyncio
 import itertools
 from collections.abc import Collection
 from functools import partial
+from typing import Annotated
+
+from msgspec import Meta
 
 from corolistener.answers.programs import NodeIds
 from corolistener.core.status.outlook import Outlook
@@ -12,8 +15,9 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed_error, no_corosync_error
 from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.fields import require_line
 from corolistener.wire.control.frames import CLIENT
-from corolistener.wire.control.programs import parse_barrier
+from corolistener.wire.control.programs import NAME_MOST, BarrierCount, Name
 from corolistener.wire.ports import Reached, Withdrawn
 
 WAITING_MOST = 128
@@ -32,9 +36,16 @@ class Barriers:
         ring.on_outcome.append(self._on_ring_outcome)
 
     @verb("barrier", CLIENT)
-    async def _handle_barrier(self, request: Request) -> NodeIds:
+    async def _handle_barrier(
+        self,
+        request: Request,
+        name: Name,
+        count: BarrierCount | None = None,
+        timeout_ms: Annotated[int, Meta(ge=0)] | None = None,
+    ) -> NodeIds:
         """Wait at the barrier `name`. Optional: `count` of nodes (default: all members), and `timeout_ms`."""
-        name, count, limit_s = parse_barrier(request.args)
+        require_line("name", name, NAME_MOST)
+        limit_s = None if timeout_ms is None else timeout_ms / 1000
         try:
             async with asyncio.timeout(limit_s):
                 members = (await self._ring.await_settled_outlook()).members
@@ -42,11 +53,8 @@ class Barriers:
                     raise RequestRefused("address-in-use", f"another program of this node waits at barrier {name}")
                 if len(self._waiting) >= WAITING_MOST * (2 if request.session.peer.privileged else 1):
                     raise RequestRefused("busy", f"programs on this node already wait at {len(self._waiting)} barriers")
-                return {
-                    "nodes": list(
-                        await self._wait_at_barrier(Reached(name, next(self._tickets), count, () if count else members))
-                    )
-                }
+                reached = Reached(name, next(self._tickets), count or 0, () if count else members)
+                return {"nodes": list(await self._wait_at_barrier(reached))}
         except TimeoutError:
             raise RequestRefused("timeout", f"not all nodes have reached barrier {name} in {limit_s:g} s") from None
 

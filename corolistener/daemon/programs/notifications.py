@@ -27,7 +27,7 @@ from corolistener.host.programs import Programs, describe_exit, own_command_line
 from corolistener.host.threads import run_in_thread
 from corolistener.host.ticks import sleep_until_tick
 from corolistener.wire import notices
-from corolistener.wire.control.arguments import parse_choice
+from corolistener.wire.control.fields import require_choice
 from corolistener.wire.notices import Job, Notice, Outcome
 
 TICK_S = 1.0
@@ -45,9 +45,10 @@ class Notifications:
         sessions.register_verbs(self)
 
     @verb("notify-tested")
-    async def _handle_notify_tested(self, request: Request) -> None:
+    async def _handle_notify_tested(self, request: Request, channel: str) -> None:
         """Forget the last failure of `channel` (mail or webhook) on all nodes, because a test message has arrived."""
-        tested = notices.Tested(parse_choice(request.args, "channel", list(notices.CHANNELS)))
+        require_choice("channel", channel, notices.CHANNELS)
+        tested = notices.Tested(channel)
         self._dispatch_notices_and_jobs([tested, *self._outbox.on_notice(self._node.config.me, tested, now())])
 
     async def run(self) -> None:

@@ -11,8 +11,9 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import ENTRY_COST, Entry, PortRing, disallowed_error
 from corolistener.daemon.programs.port_table import Arrived, Outcome, PortChanged
 from corolistener.errors import RequestRefused
+from corolistener.wire.control.fields import parse_args, require_line
 from corolistener.wire.control.frames import CLIENT, RING_S
-from corolistener.wire.control.programs import parse_name, parse_port, parse_port_message
+from corolistener.wire.control.programs import NAME_MOST, Name, Port, PortMessage
 from corolistener.wire.ports import Messages
 
 AHEAD = 256 * 1024
@@ -51,11 +52,11 @@ class Ports:
         ring.on_outcome.append(self._on_ring_outcome)
 
     @verb("bind", CLIENT, exclusive=True)
-    async def _handle_bind(self, request: Request) -> None:
+    async def _handle_bind(self, request: Request, port: Port, name: Name | None = None) -> None:
         """Send the messages for `port` to this session. Optional: `name` of the program."""
-        session, port = request.session, parse_port(request.args)
-        if "name" in request.args:
-            session.name = parse_name(request.args)
+        session = request.session
+        require_line("name", name, NAME_MOST)
+        session.name = name or session.name
         if self._ring.me in (await self._ring.await_settled_outlook()).disallowed:
             raise disallowed_error()
         if (owner := self._owners.get(port)) is not None:
@@ -69,9 +70,8 @@ class Ports:
             raise
 
     @verb("unbind", CLIENT, exclusive=True)
-    async def _handle_unbind(self, request: Request) -> None:
+    async def _handle_unbind(self, request: Request, port: Port) -> None:
         """Stop listening on `port`."""
-        port = parse_port(request.args)
         if port not in request.session.ports:
             raise RequestRefused("not-bound", f"this session has not bound port {port}")
         await _await_delivery(self._release_ports(request.session, {port}))
@@ -93,9 +93,8 @@ class Ports:
         return done
 
     @verb("listeners", CLIENT)
-    async def _handle_listeners(self, request: Request) -> NodeIds:
+    async def _handle_listeners(self, request: Request, port: Port) -> NodeIds:
         """List the members on which a program listens on `port`."""
-        port = parse_port(request.args)
         members = (await self._ring.await_settled_outlook()).members
         return {"nodes": [node for node in members if self._ring.table.is_listening(node, port)]}
 
@@ -105,7 +104,7 @@ class Ports:
             return
         privileged = session.peer.privileged
         try:
-            message = parse_port_message(frame)
+            message = parse_args(frame, PortMessage)
             if session.peer.socket != CLIENT:
                 raise RequestRefused("not-permitted", "sending messages requires the client socket: use connect()")
             if self._ahead[privileged] > AHEAD_MOST:

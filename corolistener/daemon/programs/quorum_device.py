@@ -6,7 +6,9 @@ import select
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import Annotated, TypeVar
+
+from msgspec import Meta
 
 from corolistener.answers.programs import Counted, OwnDevice
 from corolistener.coroconf.facts import ARBITER
@@ -19,8 +21,8 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import ThreadLimit
-from corolistener.wire.control.arguments import parse_bool
-from corolistener.wire.control.programs import parse_quorum_device
+from corolistener.wire.control.fields import require_line
+from corolistener.wire.control.programs import NAME_MOST, Name
 
 CALL_S, AGAIN_S = 30.0, 0.02
 T = TypeVar("T")
@@ -50,9 +52,11 @@ class QuorumDevice:
         return result
 
     @verb("quorum-device-register")
-    async def _handle_register(self, request: Request) -> None:
+    async def _handle_register(
+        self, request: Request, name: Name, votes: Annotated[int, Meta(ge=1, lt=2**32)] | None = None
+    ) -> None:
         """Register this node's quorum device as `name`. Optional: `votes`, which must match corosync.conf."""
-        name, votes = parse_quorum_device(request.args)
+        require_line("name", name, NAME_MOST)
 
         def register_device(handle: VoteQuorum) -> None:
             _refuse_if_arbiter()
@@ -73,9 +77,8 @@ class QuorumDevice:
         await self._call_votequorum(register_device)
 
     @verb("quorum-device-poll", polled=True)
-    async def _handle_poll(self, request: Request) -> Counted:
+    async def _handle_poll(self, request: Request, alive: bool) -> Counted:
         """Cast the device's votes if `alive` is true, else withhold them."""
-        alive = parse_bool(request.args, "alive")
 
         def poll_device(handle: VoteQuorum) -> Counted:
             name = _require_device_name(handle)

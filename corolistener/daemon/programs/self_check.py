@@ -23,10 +23,10 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.diagnosis.rounds import Rounds
 from corolistener.effects.store.last_words import WordsFile, read_words_file
-from corolistener.errors import RequestRefused
 from corolistener.host.programs import Programs, describe_exit, own_command_line
 from corolistener.host.ticks import sleep_until_tick
 from corolistener.settings.schema import PATH
+from corolistener.wire.control.fields import parse_args
 from corolistener.wire.control.self_check import CheckReport
 
 TICK_S = 5.0
@@ -61,10 +61,7 @@ class SelfCheck:
     @verb("checked", polled=True)
     async def _handle_checked(self, request: Request) -> Checked:
         """Take the `findings` of `corolistener check`, if it has read the daemon's file of `settings`."""
-        try:
-            report = msgspec.convert(request.args, CheckReport)
-        except msgspec.ValidationError as error:
-            raise RequestRefused("bad-request", f"checked: {error}") from None
+        report = parse_args(request.args, CheckReport)
         if self._node.settings.cluster.self_check_s and report.settings == self._path and self._is_calm():
             self._rounds.on_manual_check(report, now())
         return {"changed": self._report_changed_findings()}

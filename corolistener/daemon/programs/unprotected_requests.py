@@ -8,7 +8,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.errors import RequestRefused
 from corolistener.history.unprotected import HostLists, Hosts
-from corolistener.wire.control import requests
+from corolistener.wire.control.fields import Vm
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.unprotected import RUNNING, Dismissal
 
@@ -41,12 +41,11 @@ class UnprotectedRequests:
         }
 
     @verb("vm-dismiss")
-    async def _handle_vm_dismiss(self, request: Request) -> None:
+    async def _handle_vm_dismiss(self, request: Request, vm: Vm) -> None:
         """Accept that the unprotected `vm` stays down. It is no problem any more, and nothing is done to it."""
-        name = requests.parse_vm_name(request.args)
-        rows = [row for row in self.rows(self.hosts()) if row["name"] == name and row["down"]]
+        rows = [row for row in self.rows(self.hosts()) if row["name"] == vm and row["down"]]
         if not rows:
-            why = f"no unprotected VM named {name!r} is down with its host or has crashed; see `corolistener vm list`"
+            why = f"no unprotected VM named {vm!r} is down with its host or has crashed; see `corolistener vm list`"
             raise RequestRefused("unknown-vm", why)
         for dismissal in [each for row in rows for each in self._lists.dismissals_for(row)]:
             self._lists.on_message(self._node.config.me, dismissal, self.members)

@@ -17,7 +17,7 @@ from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
 from corolistener.logs.levels import LEVELS, ROOMS
 from corolistener.wire import values
-from corolistener.wire.control.arguments import parse_choice
+from corolistener.wire.control.fields import require_choice
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))
 TRACE_S = 0.2
@@ -37,9 +37,10 @@ class Debugging:
         sessions.on_publish.append(self._log_published_event)
 
     @verb("debug")
-    async def _handle_debug(self, request: Request) -> LogLevel:
+    async def _handle_debug(self, request: Request, room: str, level: str) -> LogLevel:
         """Set the log level of `room` (core, daemon or corosync) to `level` (debug, info, warning or error)."""
-        room, level = parse_choice(request.args, "room", list(ROOMS)), parse_choice(request.args, "level", list(LEVELS))
+        require_choice("room", room, ROOMS)
+        require_choice("level", level, LEVELS)
         if room == "corosync":
             await run_in_thread(partial(_set_corosync_log_level, level))
         self._levels[room] = LEVELS[level]

@@ -16,7 +16,8 @@ from corolistener.daemon.process.clock import now
 from corolistener.daemon.requests.operators import Operators, utc_timestamp
 from corolistener.host.share_lock import HELD, ShareLock
 from corolistener.host.threads import run_in_thread
-from corolistener.wire.control.arguments import parse_bool, parse_choice, parse_line, parse_node_id
+from corolistener.wire.control.arguments import replace_control_characters
+from corolistener.wire.control.fields import NodeNumber, require, require_choice
 
 
 class Drills:
@@ -27,29 +28,32 @@ class Drills:
         self._node = operators.node
 
     @verb("drill", polled=True)
-    async def _handle_drill(self, request: Request) -> Prospect:
+    async def _handle_drill(
+        self,
+        request: Request,
+        node: NodeNumber,
+        step: DrillStep | None = None,
+        token: str | None = None,
+        boot: str | None = None,
+    ) -> Prospect:
         """Report whether `node` may be drilled. With `step`, `token` and `boot`, also give or repeat the order of a drill."""
-        args = request.args
-        node = parse_node_id(args, "node")
-        if "step" in args:
-            step = DrillStep(parse_choice(args, "step", [each.value for each in DrillStep]))
-            self._node.process_events([DrillAsked(DrillOrder(node, parse_line(args, "token"), step, parse_line(args, "boot")))])
+        if step is not None:
+            require(token is not None and boot is not None, "step", "`token` and `boot` beside it", step.value)
+            order = DrillOrder(node, replace_control_characters(token or ""), step, replace_control_characters(boot or ""))
+            self._node.process_events([DrillAsked(order)])
         return self._node.core.drill_prospect(node, now())
 
     @verb("drill-result")
-    async def _handle_drill_result(self, request: Request) -> Accepted:
+    async def _handle_drill_result(self, request: Request, node: NodeNumber, means: str, passed: bool, text: str) -> Accepted:
         """Store whether a `means` of `node` has `passed`, with a `text`."""
-        args = request.args
-        means = parse_choice(args, "means", list(MEANS))
-        result = DrillRequest(
-            parse_node_id(args, "node"), means, parse_bool(args, "passed"), utc_timestamp(), parse_line(args, "text")
-        )
+        require_choice("means", means, MEANS)
+        result = DrillRequest(node, means, passed, utc_timestamp(), replace_control_characters(text))
         return await self._operators.submit_to_master(request, result)
 
     @verb("drill-clear")
-    async def _handle_drill_clear(self, request: Request) -> Accepted:
+    async def _handle_drill_clear(self, request: Request, node: NodeNumber) -> Accepted:
         """Drop the failed results of `node`."""
-        return await self._operators.submit_to_master(request, DrillRequest(parse_node_id(request.args, "node")))
+        return await self._operators.submit_to_master(request, DrillRequest(node))
 
     async def run(self) -> None:
         """Keep this node prepared whenever the core prepares a drill. Runs until cancelled."""

@@ -20,7 +20,7 @@ from corolistener.history.incidents import ID, event_key
 from corolistener.host.programs import Programs, own_command_line
 from corolistener.host.threads import await_shielded, start_thread
 from corolistener.ids import VmName
-from corolistener.wire.control.arguments import format_for_error, parse_bool
+from corolistener.wire.control.fields import require
 from corolistener.wire.control.frames import CLIENT, MOST
 
 ENTRIES_MOST = 400
@@ -49,12 +49,9 @@ class Past:
         sessions.register_verbs(self)
 
     @verb("revision", CLIENT)
-    async def _handle_revision(self, request: Request) -> Revision:
+    async def _handle_revision(self, request: Request, since: int | None = None) -> Revision:
         """Report a number that changes when the ledger, the members or their reports about VMs have changed. It costs much
         less than `vms`. Optional: `since`, an earlier revision of this session."""
-        since = request.args.get("since")
-        if since is not None and type(since) is not int:
-            raise RequestRefused("bad-request", f"since: expected a revision, found {format_for_error(since)}")
         before, self._basis = self._basis, self._node.core.vm_change_key(self._basis)
         turn_before, self._seen_turn = self._seen_turn, self._unprotected_turn()
         if before != self._basis or turn_before != self._seen_turn:
@@ -68,7 +65,7 @@ class Past:
         return {"revision": self._newest, "changed": sorted(name for name, at in self._changed.items() if at > since)}
 
     @verb("events", CLIENT, cached=True)
-    async def _handle_events(self, request: Request) -> Events:
+    async def _handle_events(self, request: Request, local: bool = False) -> Events:
         """List the newest events of all nodes: at most `most` (100), about `vm`, about `node`, or with one of `codes`.
         With `plain`: true, each fact comes once, without the internals. With `local`: true, only this node's store is read,
         which costs far less. Fields are cut at 500 characters."""
@@ -76,9 +73,8 @@ class Past:
         if place is None:
             raise RequestRefused("no-store", 'the store is switched off: [store] url = "off"; change that setting')
         question = queries.parse_request(request.args)
-        is_local = parse_bool(request.args, "local", False)
-        if not is_local or question.plain:
-            words = ["events", "--for-daemon", *(["--local"] if is_local else [])]
+        if not local or question.plain:
+            words = ["events", "--for-daemon", *(["--local"] if local else [])]
             merged: Events = json.loads(await self._run_own_command(*words, stdin=json.dumps(request.args).encode()))
             return merged
         read = partial(_read_newest_events, [each for each in place if each], question)
@@ -101,23 +97,18 @@ class Past:
         return found
 
     @verb("incident", CLIENT, cached=True)
-    async def _handle_incident(self, request: Request) -> Report:
+    async def _handle_incident(self, request: Request, id: str) -> Report:
         """Report the incident `id`, as `corolistener incident show --entries 400` does. This can take 20 s."""
-        wanted = request.args.get("id")
-        if not isinstance(wanted, str) or not re.fullmatch(ID, wanted):
-            raise RequestRefused("bad-request", f"id: expected an id such as 12.0, found {format_for_error(wanted)}")
+        require(re.fullmatch(ID, id), "id", "an id such as 12.0", id)
         found: Report = json.loads(
-            await self._run_own_command("incident", "show", wanted, "--json", "--entries", str(ENTRIES_MOST))
+            await self._run_own_command("incident", "show", id, "--json", "--entries", str(ENTRIES_MOST))
         )
         return found
 
     @verb("decision", CLIENT, cached=True)
-    async def _handle_decision(self, request: Request) -> Decision:
+    async def _handle_decision(self, request: Request, vm: str) -> Decision:
         """Report the decision that placed `vm` on its node, as `corolistener why vm --decision` does. This can take 20 s."""
-        name = request.args.get("vm")
-        if not isinstance(name, str):
-            raise RequestRefused("bad-request", f"vm: expected a name, found {format_for_error(name)}")
-        return {"lines": (await self._run_own_command("why", "vm", "--decision", "--", name)).splitlines()}
+        return {"lines": (await self._run_own_command("why", "vm", "--decision", "--", vm)).splitlines()}
 
     async def _run_own_command(self, *words: str, stdin: bytes = b"") -> str:
         """Return the output of a command. It runs as a process, because merging the events of many nodes in a

@@ -6,7 +6,6 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.requests.operators import Operators
 from corolistener.errors import RequestRefused
 from corolistener.wire.control import mirrors
-from corolistener.wire.control.arguments import parse_bool
 
 
 class MirrorRequests:
@@ -16,7 +15,7 @@ class MirrorRequests:
         self._operators = operators
 
     @verb("mirror")
-    async def _handle_mirror(self, request: Request) -> Accepted:
+    async def _handle_mirror(self, request: Request, dry_run: bool = False) -> Accepted:
         """Change the mirror with this `name` (at most 48 letters, digits, - and _) and `id` (16 hexadecimal digits). `action`
         is create, filled, grow, remove, repair, discard, offline, verify or cancel-verify. create and grow take `size`, in
         bytes: whole MiB, from 4 MiB to 64 TiB. create takes a new random `id`, and optionally the node `peer`, `degraded`:
@@ -26,7 +25,7 @@ class MirrorRequests:
         With `dry_run`: true, only a refusal is reported. The answer precedes the commit, so follow `mirrors` in `status`."""
         node = self._operators.node
         wanted = mirrors.parse_mirror_request(request.args, node.config.me)
-        if parse_bool(request.args, "dry_run", False):
+        if dry_run:
             if why := node.core.mirror_refusal(wanted):
                 raise RequestRefused("refused", why)
             return {"node": None}

@@ -6,6 +6,9 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
+from typing import Annotated
+
+from msgspec import Meta
 
 from corolistener.answers.changes import (
     Armed,
@@ -22,7 +25,7 @@ from corolistener.answers.programs import XapiReply
 from corolistener.answers.status import LastReset, Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Forecast, Layout, MayStart, Vms
 from corolistener.core.model.config import ConfigId, node_display_name
-from corolistener.core.model.edits import Change, RemoveNode, RevertTo
+from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
 from corolistener.core.model.migration import outside
 from corolistener.core.model.xapi import ExitCode, XapiCall
 from corolistener.core.protocol.actions import Answer
@@ -55,7 +58,6 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.vms.user_moves import Incoming
-from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node import stale_config
@@ -73,18 +75,16 @@ from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.engine.arrival import Arrival
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import ThreadLimit
-from corolistener.ids import VmName
+from corolistener.ids import NodeId, VmName
 from corolistener.wire import listing
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, parse_bool, parse_choice, parse_node_id, parse_node_ids, parse_number
+from corolistener.wire.control.arguments import Frame
+from corolistener.wire.control.fields import NodeNumber, Vm, parse_args, require, require_line
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.layout import build_layout_answer
 
 Progress = Callable[[Frame], None]
 FOUND_MOST = 200
-MOVES, MOVES_MOST = 100, 1000
-"""The default and the highest limit of migrations for one `balance`."""
-WAIT_MOST_MS = 10**9
 WAITING_S = 1.0
 """Seconds between two progress reports `waiting`. They show a waiting client that the daemon is alive."""
 NUMBERS = ("version", "node", "members")
@@ -147,9 +147,9 @@ class Operators:
         return self.node.core.forecast_placements(*requests.parse_plan_request(request.args))
 
     @verb("balance-plan", CLIENT, cached=True)
-    async def _handle_balance_plan(self, request: Request) -> Balance:
+    async def _handle_balance_plan(self, request: Request, most: requests.Moves | None = None) -> Balance:
         """Report the moves that `balance` would make, with at most `most` (100) migrations, or those that it has left."""
-        return self.node.core.preview_balance(requests.parse_whole_number(request.args, "most", MOVES_MOST, MOVES))
+        return self.node.core.preview_balance(requests.MOVES if most is None else most)
 
     @verb("failover", CLIENT, cached=True)
     async def _handle_failover(self, request: Request) -> Failover:
@@ -162,26 +162,29 @@ class Operators:
         return build_layout_answer(self.node.core)
 
     @verb("may-start", CLIENT)
-    async def _handle_may_start(self, request: Request) -> MayStart:
+    async def _handle_may_start(
+        self, request: Request, vm: Vm, uuid: requests.Uuid = "", disks: tuple[str, ...] = (), generation: int = 0
+    ) -> MayStart:
         """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`.
 
         With `[service] relocate`, root's question about a VM that waits for a new node also places the VM on this node.
         With `[vms] activation`, root's question on the VM's own node also activates its volumes.
         With `operation`: "migrate" and the `generation` in the VM's label, root's question asks for a move to this node.
         """
-        name, uuid, disks = requests.parse_start_check(request.args)
-        answer = await self._decide_may_start(request, name, uuid, disks)
+        answer = await self._decide_may_start(request, vm, uuid, disks, generation)
         if not answer["may"] and request.session.peer.uid == 0:  # the hook runs as root, and other users could flood the log
             operation = request.args.get("operation", "prepare")
-            self.node.log.say("vm-start-refused", vm=name, operation=operation, why=answer["why"])
+            self.node.log.say("vm-start-refused", vm=vm, operation=operation, why=answer["why"])
         return answer
 
-    async def _decide_may_start(self, request: Request, name: VmName, uuid: str, disks: tuple[str, ...]) -> MayStart:
+    async def _decide_may_start(
+        self, request: Request, name: VmName, uuid: str, disks: tuple[str, ...], generation: int
+    ) -> MayStart:
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.on_hook_request(name)
             sharing = self.guarded.vms_writing_to(disks)
-        incoming = self.node.core.incoming_migration(name, uuid, requests.parse_generation(request.args))
+        incoming = self.node.core.incoming_migration(name, uuid, generation)
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
         if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
             return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
@@ -212,9 +215,9 @@ class Operators:
         return await WaitingHook(self.node, request_move, may_start).run_with_keepalive(steps, alive)
 
     @verb("xapi")
-    async def _handle_xapi(self, request: Request) -> XapiReply:
+    async def _handle_xapi(self, request: Request, call: XapiCall) -> XapiReply:
         """Carry out a `call` of xapi: start, rejoin, stop, propose, disarm, invalidate or exclude."""
-        call, node = XapiCall(parse_choice(request.args, "call", [each.value for each in XapiCall])), self.node
+        node = self.node
         if node.config.xapi is None:
             return {
                 "exit": ExitCode.UNREADABLE_CONFIG.value,
@@ -233,66 +236,74 @@ class Operators:
     # VMs and their nodes (core/operators/vm_requests)
 
     @verb("vm-start")
-    async def _handle_vm_start(self, request: Request) -> Accepted:
+    async def _handle_vm_start(
+        self,
+        request: Request,
+        vm: Vm,
+        node: NodeNumber | None = None,
+        force: bool = False,
+        blank_state: bool = False,
+        overcommit: bool = False,
+    ) -> Accepted:
         """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has.
         With `overcommit`: true, `[vms] tolerate` does not refuse the start. `blank_state`: true is like `force`, and also
         drops the copy of its firmware variables and TPM state."""
-        args = request.args
-        node, force = parse_node_id(args, "node", optional=True), parse_bool(args, "force", False)
-        blank = parse_bool(args, "blank_state", False)
-        overcommit = parse_bool(args, "overcommit", False)
-        return await self.submit_to_master(
-            request, StartRequest(requests.parse_vm_name(args), node, force or blank, overcommit, blank)
-        )
+        start = StartRequest(vm, node or NodeId(0), force or blank_state, overcommit, blank_state)
+        return await self.submit_to_master(request, start)
 
     @verb("vm-stop")
-    async def _handle_vm_stop(self, request: Request) -> Accepted:
+    async def _handle_vm_stop(
+        self, request: Request, vm: Vm, force: bool = False, shutdown_ms: requests.Milliseconds | None = None
+    ) -> Accepted:
         """Shut `vm` down. Optional: `wait_ms`, `shutdown_ms`: more time for the guest than `vms.shutdown_timeout_s`, and
         `force`: true to cut its power at once. Without that, the stop fails if the guest has not shut down in its time."""
-        args = request.args
-        force = parse_bool(args, "force", False)
-        return await self.submit_to_master(request, StopRequest(requests.parse_vm_name(args), force, _parse_shutdown_ms(args)))
+        return await self.submit_to_master(request, StopRequest(vm, force, shutdown_ms or 0))
 
     @verb("vm-stop-cancel")
-    async def _handle_vm_stop_cancel(self, request: Request) -> Accepted:
+    async def _handle_vm_stop_cancel(self, request: Request, vm: Vm) -> Accepted:
         """Withdraw the stop of `vm`. A guest that shuts down all the same stays off. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(requests.parse_vm_name(request.args), stop=True))
+        return await self.submit_to_master(request, CancelRequest(vm, stop=True))
 
     @verb("vm-restart")
-    async def _handle_vm_restart(self, request: Request) -> Accepted:
+    async def _handle_vm_restart(
+        self,
+        request: Request,
+        vm: Vm,
+        force: bool = False,
+        overcommit: bool = False,
+        shutdown_ms: requests.Milliseconds | None = None,
+    ) -> Accepted:
         """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `shutdown_ms`, `force`,
         `overcommit`."""
-        args = request.args
-        force = parse_bool(args, "force", False)
-        overcommit = parse_bool(args, "overcommit", False)
-        return await self.submit_to_master(
-            request, RestartRequest(requests.parse_vm_name(args), force, overcommit, _parse_shutdown_ms(args))
-        )
+        return await self.submit_to_master(request, RestartRequest(vm, force, overcommit, shutdown_ms or 0))
 
     @verb("vm-move")
-    async def _handle_vm_move(self, request: Request) -> Accepted:
+    async def _handle_vm_move(
+        self,
+        request: Request,
+        vm: Vm,
+        to: NodeNumber | None = None,
+        live: bool = True,
+        overcommit: bool = False,
+        force: bool = False,
+        shutdown_ms: requests.Milliseconds | None = None,
+    ) -> Accepted:
         """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there.
         Only then may it have the `shutdown_ms` and `force` of `vm-stop`."""
-        args = request.args
-        to, live = parse_node_id(args, "to", optional=True), parse_bool(args, "live", True)
-        overcommit = parse_bool(args, "overcommit", False)
-        force = parse_bool(args, "force", False)
-        shutdown_ms = _parse_shutdown_ms(args)
         if live and (force or shutdown_ms):
             raise RequestRefused(
                 "bad-request", "force and shutdown_ms need live: false, because a live migration stops no guest"
             )
-        return await self.submit_to_master(
-            request, MoveRequest(requests.parse_vm_name(args), to, live, overcommit, force=force, shutdown_ms=shutdown_ms)
-        )
+        move = MoveRequest(vm, to or NodeId(0), live, overcommit, force=force, shutdown_ms=shutdown_ms or 0)
+        return await self.submit_to_master(request, move)
 
     @verb("vm-cancel")
-    async def _handle_vm_cancel(self, request: Request) -> Accepted:
+    async def _handle_vm_cancel(self, request: Request, vm: Vm) -> Accepted:
         """Abort the live migration of `vm`, so that it stays on its node. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(requests.parse_vm_name(request.args)))
+        return await self.submit_to_master(request, CancelRequest(vm))
 
     @verb("vm-set")
-    async def _handle_vm_set(self, request: Request) -> Accepted:
+    async def _handle_vm_set(self, request: Request, vm: Vm, also: frozenset[Vm] = frozenset()) -> Accepted:
         """Change the policy of `vm`: `priority`, `order`, the groups `together` and `apart`, `nodes` (empty: any), `managed`,
         `prefer` (objects with `node` and `score`), `failback`, `boot_wait_s`. Optional: `also`, the other VMs that will get
         this change.
@@ -300,8 +311,8 @@ class Operators:
         The policy of an unmanaged VM on this node is written directly to the hypervisor.
         """
         nodelist = [entry.id for entry in self.node.core.config_file_states().nodes]
-        wanted = PolicyRequest(requests.parse_vm_name(request.args), requests.parse_policy(request.args, nodelist))
-        if why := self.node.core.policy_contradiction(wanted, requests.parse_other_vm_names(request.args)):
+        wanted = PolicyRequest(vm, parse_args(request.args, requests.PolicyArgs).to_policy(nodelist))
+        if why := self.node.core.policy_contradiction(wanted, also):
             raise RequestRefused("contradiction", why)
         if self.edit is not None and wanted.name in dict(self.unmanaged()):
             await self.edit(wanted.name, wanted.policy)
@@ -309,14 +320,14 @@ class Operators:
         return await self.submit_to_master(request, wanted)
 
     @verb("vm-forget")
-    async def _handle_vm_forget(self, request: Request) -> Accepted:
+    async def _handle_vm_forget(self, request: Request, vm: Vm) -> Accepted:
         """Remove the record of `vm`, and free its name. Refused while the VM may run."""
-        return await self.submit_to_master(request, ForgetRequest(requests.parse_vm_name(request.args)))
+        return await self.submit_to_master(request, ForgetRequest(vm))
 
     @verb("service-pause")
-    async def _handle_service_pause(self, request: Request) -> Accepted:
+    async def _handle_service_pause(self, request: Request, on: bool) -> Accepted:
         """Pause the repairs of the service and its database if `on` is true, else resume them."""
-        return await self.submit_to_master(request, ServiceRequest(parse_bool(request.args, "on")))
+        return await self.submit_to_master(request, ServiceRequest(on))
 
     @verb("service-clear")
     async def _handle_service_clear(self, request: Request) -> Accepted:
@@ -329,24 +340,23 @@ class Operators:
         return await self.submit_to_master(request, AcceptLossRequest())
 
     @verb("maintenance")
-    async def _handle_maintenance(self, request: Request) -> Accepted:
+    async def _handle_maintenance(
+        self, request: Request, node: NodeNumber, on: bool, drain: bool = False, overcommit: bool = False, stay: bool = False
+    ) -> Accepted:
         """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, `overcommit`, and `drain`: true to move its
         VMs off. With `stay`: true, they do not return."""
-        args, on = request.args, parse_bool(request.args, "on")
-        drain, overcommit = on and parse_bool(args, "drain", False), parse_bool(args, "overcommit", False)
-        node, stay = parse_node_id(args, "node"), parse_bool(args, "stay", False)
-        return await self.submit_to_master(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
+        order = MaintenanceRequest(node, on, on and drain, overcommit=overcommit, stay=stay)
+        return await self.submit_to_master(request, order)
 
     @verb("balance")
-    async def _handle_balance(self, request: Request) -> Accepted:
+    async def _handle_balance(self, request: Request, most: requests.Moves | None = None, overcommit: bool = False) -> Accepted:
         """Mend broken rules and even out memory. Optional: `wait_ms`, `overcommit`, and `most` (100) migrations; 0 cancels."""
-        most = requests.parse_whole_number(request.args, "most", MOVES_MOST, MOVES)
-        return await self.submit_to_master(request, BalanceRequest(most, parse_bool(request.args, "overcommit", False)))
+        return await self.submit_to_master(request, BalanceRequest(requests.MOVES if most is None else most, overcommit))
 
     @verb("fence")
-    async def _handle_fence(self, request: Request) -> Accepted:
+    async def _handle_fence(self, request: Request, node: NodeNumber) -> Accepted:
         """Run the fence agents of the lost `node` now."""
-        return await self.submit_to_master(request, FenceRequest(parse_node_id(request.args, "node")))
+        return await self.submit_to_master(request, FenceRequest(node))
 
     async def submit_to_master(self, request: Request, order: OperatorRequest) -> Accepted:
         """Return the grant of a request or, with `wait_ms`, the result of its work (core/operators/results)."""
@@ -357,7 +367,7 @@ class Operators:
             if "warning" in fields:
                 accepted["warning"] = fields["warning"]
             return accepted
-        asked = partial(asked, wait_ms=parse_number(request.args, "wait_ms", 0, WAIT_MOST_MS))
+        asked = partial(asked, wait_ms=parse_args(request.args, requests.WaitArgs).wait_ms)
         reporting = asyncio.create_task(_keep_reporting_waiting(request.progress))
         try:
             fields = await self._ask_core(asked, request.progress)
@@ -371,12 +381,9 @@ class Operators:
     # The ledger as a whole (core/operators/ledger_requests)
 
     @verb("fence-confirm")
-    async def _handle_fence_confirm(self, request: Request) -> Confirmed:
+    async def _handle_fence_confirm(self, request: Request, node: NodeNumber) -> Confirmed:
         """Confirm that the lost `node` runs nothing. Refused if the node is present."""
-        told = await self._ask_core(
-            partial(ConfirmAsked, node=parse_node_id(request.args, "node"), by=self._describe_requester(request)),
-            request.progress,
-        )
+        told = await self._ask_core(partial(ConfirmAsked, node=node, by=self._describe_requester(request)), request.progress)
         return {"in_force": "pending" not in told, "wait_ms": int(told.get("wait_ms", 0))}
 
     @verb("open-ledger")
@@ -385,22 +392,19 @@ class Operators:
         return await self._ask_core_to_commit(request, partial(LedgerAsked, by=self._describe_requester(request)))
 
     @verb("recover-without")
-    async def _handle_recover_without(self, request: Request) -> Recovery:
+    async def _handle_recover_without(self, request: Request, nodes: list[NodeNumber], confirmed: bool = False) -> Recovery:
         """Report what going on without the lost majority `nodes` would do. With `confirmed`: true, do it: the caller vouches
         that these nodes are off and stay off. Refused if one shows a sign of life."""
-        nodes, confirmed = (
-            tuple(sorted(set(parse_node_ids(request.args, "nodes")))),
-            parse_bool(request.args, "confirmed", False),
-        )
-        if confirmed and not (early := self.node.core.preview_recovery(nodes, (), now())).refusal:
+        lost = tuple(sorted(set(nodes)))
+        if confirmed and not (early := self.node.core.preview_recovery(lost, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
         alive = await find_living_nodes(lambda: stale_config.ask_peers_for_config(self.node), self._link_queries)
-        found = self.node.core.preview_recovery(nodes, alive, now())
+        found = self.node.core.preview_recovery(lost, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)
-        asked = partial(RecoveryAsked, nodes=nodes, by=self._describe_requester(request), alive=alive, wall_s=int(time.time()))
+        asked = partial(RecoveryAsked, nodes=lost, by=self._describe_requester(request), alive=alive, wall_s=int(time.time()))
         return {
-            "without": list(nodes),
+            "without": list(lost),
             "members": list(found.members),
             "ledger": str(found.version),
             "source": found.source,
@@ -410,10 +414,10 @@ class Operators:
         }
 
     @verb("panic")
-    async def _handle_panic(self, request: Request) -> Committed:
+    async def _handle_panic(self, request: Request, reason: str) -> Committed:
         """Stop all decisions about VMs. `reason` is one line of text."""
         return await self._ask_core_to_commit(
-            request, partial(AlarmAsked, calm=False, reason=requests.parse_reason(request.args), at=utc_timestamp())
+            request, partial(AlarmAsked, calm=False, reason=requests.strip_reason(reason), at=utc_timestamp())
         )
 
     @verb("recover")
@@ -422,15 +426,17 @@ class Operators:
         return await self._ask_core_to_commit(request, partial(AlarmAsked, calm=True, reason="", at=utc_timestamp()))
 
     @verb("disarm")
-    async def _handle_disarm(self, request: Request) -> Followed:
+    async def _handle_disarm(self, request: Request, reason: str) -> Followed:
         """Switch suspension, fencing, relocation and the watchdogs off. `reason` is one line of text."""
-        return await self._arm_or_disarm(request, calm=False, reason=requests.parse_reason(request.args))
+        return await self._arm_or_disarm(request, calm=False, reason=requests.strip_reason(reason))
 
     @verb("arm")
-    async def _handle_arm(self, request: Request) -> Armed:
+    async def _handle_arm(self, request: Request, dry_run: bool = False) -> Armed:
         """Compare what runs with the ledger, and end `disarm`. With `dry_run`: true, only compare."""
-        found, dry = self.node.core.compare_instances_with_ledger(), parse_bool(request.args, "dry_run", False)
-        done: Followed = {"in_force": False, "late": []} if dry else await self._arm_or_disarm(request, calm=True, reason="")
+        found = self.node.core.compare_instances_with_ledger()
+        done: Followed = {"in_force": False, "late": []}
+        if not dry_run:
+            done = await self._arm_or_disarm(request, calm=True, reason="")
         return {
             **done,
             "agreeing": found.agreeing,
@@ -450,32 +456,57 @@ class Operators:
     # corosync.conf
 
     @verb("config-push")
-    async def _handle_config_push(self, request: Request) -> Changed:
+    async def _handle_config_push(self, request: Request, text: requests.ConfText) -> Changed:
         """Replace corosync.conf on all nodes. `text` is the file in base64."""
-        return await self.change_corosync_conf(requests.parse_config_push(request.args), request.progress)
+        return await self.change_corosync_conf(PushText(text), request.progress)
 
     @verb("config-revert")
-    async def _handle_config_revert(self, request: Request) -> Changed:
+    async def _handle_config_revert(self, request: Request, version: requests.ConfVersion) -> Changed:
         """Restore the content that corosync.conf had in `version`, on all nodes."""
-        return await self.change_corosync_conf(
-            RevertTo(requests.parse_whole_number(request.args, "version", VERSION_MAX)), request.progress
-        )
+        return await self.change_corosync_conf(RevertTo(version), request.progress)
 
     @verb("node-add")
-    async def _handle_node_add(self, request: Request) -> Changed:
+    async def _handle_node_add(
+        self,
+        request: Request,
+        address: str | None = None,
+        addresses: requests.Addresses | None = None,
+        id: requests.NodelistId | None = None,
+        name: str | None = None,
+        priority: requests.Priority | None = None,
+        replication: requests.Replication = None,
+    ) -> Changed:
         """Add the node with `address` to the nodelist. Optional: `id`, `name`, `priority`, `replication` (on or off). Or add at
         most 16 `addresses`, all with the same `priority` and `replication`."""
-        return await self.change_corosync_conf(requests.parse_node_add(request.args), request.progress)
+        require_line("name", name)
+        if addresses is None:
+            require(address is not None, "address", "an address, or a list in `addresses`", address)
+        elif (address, id, name) != (None, None, None):
+            raise RequestRefused("bad-request", "address, id and name are for one node only, and not together with addresses")
+        added = []
+        for each in addresses or [address or ""]:
+            require_line("address", each)
+            added.append(AddNode(each, id or NodeId(0), name or "", priority or 0, requests.REPLICATION[replication]))
+        return await self.change_corosync_conf(AddNodes(tuple(added)) if addresses else added[0], request.progress)
 
     @verb("node-edit")
-    async def _handle_node_edit(self, request: Request) -> Changed:
+    async def _handle_node_edit(
+        self,
+        request: Request,
+        id: requests.NodelistId,
+        name: str | None = None,
+        priority: requests.Priority | None = None,
+        replication: requests.Replication = None,
+    ) -> Changed:
         """Change the `name`, `priority` or `replication` of the node `id`."""
-        return await self.change_corosync_conf(requests.parse_node_edit(request.args), request.progress)
+        require_line("name", name)
+        edit = EditNode(id, name, priority, requests.REPLICATION[replication])
+        return await self.change_corosync_conf(edit, request.progress)
 
     @verb("node-remove")
-    async def _handle_node_remove(self, request: Request) -> Changed:
+    async def _handle_node_remove(self, request: Request, id: requests.NodelistId) -> Changed:
         """Remove the node `id` from the nodelist."""
-        return await self.change_corosync_conf(RemoveNode(requests.parse_nodelist_id(request.args)), request.progress)
+        return await self.change_corosync_conf(RemoveNode(id), request.progress)
 
     # This daemon
 
@@ -486,18 +517,19 @@ class Operators:
         return {"restart_ms": self.node.config.timing.restart_ms}
 
     @verb("journal-dump")
-    async def _handle_journal_dump(self, request: Request) -> Dumped:
+    async def _handle_journal_dump(self, request: Request, secrets: bool = False) -> Dumped:
         """Save the journal. Optional: `secrets`: true to keep the passwords in the definitions of VMs."""
-        return {"path": self.node.save_journal("asked", secrets=parse_bool(request.args, "secrets", False))}
+        return {"path": self.node.save_journal("asked", secrets=secrets)}
 
     @verb("join-token")
-    async def _handle_join_token(self, request: Request) -> JoinToken:
+    async def _handle_join_token(
+        self, request: Request, adds: Annotated[int, Meta(ge=0, le=NODES_MOST)] | None = None
+    ) -> JoinToken:
         """Make a token for one node that is in the nodelist. With `adds`, it adds that many nodes (at most 16) to the list.
         `old_protocol` has no effect."""
-        adds = requests.parse_whole_number(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")
-        token = self.pull.tokens.create_token(adds)
+        token = self.pull.tokens.create_token(adds or 0)
         return {"token": token, "from": self.node.status()["node"]["address"]}
 
     # Asking the core
@@ -545,10 +577,6 @@ class Operators:
         fields: Frame = dict(answer.fields)
         fields["code"] = fields.pop("stage")
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
-
-
-def _parse_shutdown_ms(args: Frame) -> int:
-    return requests.parse_whole_number(args, "shutdown_ms", WAIT_MOST_MS, 0)
 
 
 async def _keep_reporting_waiting(progress: Progress) -> None:

@@ -22,12 +22,9 @@ class SettingsRequests:
         return self._shared_settings_status()
 
     @verb("settings-change")
-    async def _handle_settings_change(self, request: Request) -> SharedSettings:
+    async def _handle_settings_change(self, request: Request, text: str, base: str | None = None) -> SharedSettings:
         """Replace the shared settings on all nodes by the TOML `text`. With `base`, the SHA-256 of the edited file (empty
         if there was no file), the answer is the refusal `conflict` unless that version is still in force."""
-        text, base = request.args.get("text"), request.args.get("base")
-        if not isinstance(text, str) or not isinstance(base, str | None):
-            raise RequestRefused("bad-request", "settings-change: `text` and `base` must be strings")
         current = self._node.core.shared_settings_reports()[0]
         if base not in (None, current.sha256):
             why = f"version {current.version} of the shared settings has replaced the edited version"

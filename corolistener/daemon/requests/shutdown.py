@@ -33,7 +33,6 @@ from corolistener.daemon.ring import shutdown_tracker
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.host import sleep, systemd
 from corolistener.host.threads import run_in_thread
-from corolistener.wire.control.cman import parse_leave_options
 
 VOTE_SHARE = 0.6
 """The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
@@ -80,10 +79,11 @@ class Shutdown:
     # The request `leave`
 
     @verb("leave")
-    async def _handle_leave(self, request: Request) -> Left:
+    async def _handle_leave(
+        self, request: Request, removed: bool, forced: bool, drain: bool = False, wait: bool = True
+    ) -> Left:
         """Take this node out of the ring. `removed`: lower the expected votes. `forced`: overrule vetoes. Optional: `drain`, to
         move the VMs off, and `wait`: false to get the answer after the vote."""
-        removed, forced, drain, wait = parse_leave_options(request.args)
         if self.has_begun():
             raise RequestRefused("busy", "a shutdown of this node has begun already: see `corolistener status`")
         if self._node.pump.broken is not None:

@@ -17,7 +17,7 @@ from corolistener.daemon.control.sessions import Frame, Request, Session, Sessio
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
 from corolistener.errors import RequestRefused
-from corolistener.wire.control.cman import parse_shutdown_reply
+from corolistener.wire.control.arguments import replace_control_characters
 from corolistener.wire.control.frames import CLIENT
 
 
@@ -69,10 +69,10 @@ class Ballot:
             self._news.set()
 
     @verb("reply-shutdown", CLIENT)
-    async def _handle_reply_shutdown(self, request: Request) -> Counted:
+    async def _handle_reply_shutdown(self, request: Request, yes: bool, reason: str | None = None) -> Counted:
         """Answer the event TRY_SHUTDOWN with `yes` (true or false) and a `reason`."""
         session = request.session
-        yes, reason = parse_shutdown_reply(request.args)
+        reason = replace_control_characters(reason or "no reason given")
         if not session.voter:
             raise RequestRefused("not-a-voter", "only a program that has subscribed as a voter may answer")
         counted = session in self._awaited

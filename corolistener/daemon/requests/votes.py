@@ -4,6 +4,9 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Annotated
+
+from msgspec import Meta
 
 from corolistener.answers.changes import Changed
 from corolistener.confchange.apply import PUSHED, strip_file_position
@@ -22,8 +25,7 @@ from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
-from corolistener.wire.control.arguments import parse_bool, parse_node_id
-from corolistener.wire.control.cman import parse_kill_reason, parse_votes
+from corolistener.wire.control.fields import NodeNumber, require_line
 
 WAIT_S = 25.0
 """Seconds that a request waits for the other nodes."""
@@ -105,15 +107,15 @@ class VoteRequests:
         return roster, text
 
     @verb("votes")
-    async def _handle_votes(self, request: Request) -> Changed:
+    async def _handle_votes(
+        self, request: Request, votes: Annotated[int, Meta(ge=0)], node: NodeNumber | None = None
+    ) -> Changed:
         """Set the `votes` of `node` (default: this node)."""
-        node = parse_node_id(request.args, "node", optional=True) or self._node.config.me
-        return await self.assign_votes({node: parse_votes(request.args)}, request.progress)
+        return await self.assign_votes({node or self._node.config.me: votes}, request.progress)
 
     @verb("expected")
-    async def _handle_expected(self, request: Request) -> Changed:
+    async def _handle_expected(self, request: Request, votes: Annotated[int, Meta(ge=0)]) -> Changed:
         """Set the expected `votes`, by taking votes from absent nodes or restoring them."""
-        votes = parse_votes(request.args)
         answer = await self.assign_votes(
             vote_plans.votes_for_expected_total(self.require_changeable_roster(), votes), request.progress
         )
@@ -147,11 +149,12 @@ class VoteRequests:
             raise RequestRefused(refused.code, refused.why.replace(f"{PUSHED}:", f"{file.path}:", 1)) from None
 
     @verb("kill")
-    async def _handle_kill(self, request: Request) -> None:
+    async def _handle_kill(self, request: Request, node: NodeNumber, reason: str | None = None, forced: bool = False) -> None:
         """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
-        node, reason = parse_node_id(request.args, "node"), parse_kill_reason(request.args, MOST_REASON)
+        require_line("reason", reason, MOST_REASON)
+        reason = reason or "an operator asked for it"
         roster = self._node.core.nodes_and_votes()
-        vote_plans.check_kill(roster, node, parse_bool(request.args, "forced", False))
+        vote_plans.check_kill(roster, node, forced)
         ring = self._node.core.ring
         await _call_corosync(partial(membership.kill_corosync_on, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)

@@ -16,7 +16,7 @@ from corolistener.daemon.requests.operators import _format_uid
 from corolistener.diagnosis.problems import find_problems
 from corolistener.errors import RequestRefused
 from corolistener.text import render
-from corolistener.wire.control.requests import parse_reason
+from corolistener.wire.control.requests import strip_reason
 
 PANIC = {"reason": "two copies of web", "evidence": "nodes 7, 9", "at": "2026-11-20T22:00:00+00:00"}
 HEAD = (
@@ -89,11 +89,11 @@ def test_a_refusal_is_one_line(typed: Type, daemon: Told) -> None:
     assert done == (1, "n9 (172.31.224.74) may have VMs: not now\n", "corolistener: n9 is here\n")
 
 
-@pytest.mark.parametrize("reason", ["", "  ", "two\nlines", "x" * 501, None, 7])
-def test_a_reason_is_one_line(reason: object) -> None:
+@pytest.mark.parametrize("reason", ["", "  ", "two\nlines", "x" * 501])
+def test_a_reason_is_one_line(reason: str) -> None:
     with pytest.raises(RequestRefused, match="one line"):
-        parse_reason({"reason": reason})
-    assert parse_reason({"reason": " smoke "}) == "smoke"
+        strip_reason(reason)
+    assert strip_reason(" smoke ") == "smoke"
 
 
 def test_who_asked_is_known_by_name_and_number() -> None:

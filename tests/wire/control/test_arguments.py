@@ -6,10 +6,11 @@ import pytest
 from daemon.parsed import parsed
 
 from corolistener.core.protocol.messages import TEXT_MOST
+from corolistener.core.protocol.requests import StartRequest
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.errors import RequestRefused
+from corolistener.ids import VmName
 from corolistener.wire.control.arguments import LIST_MOST, format_for_error, validate_arguments
-from corolistener.wire.control.requests import parse_vm_name
 
 HUGE = 99999999999999999999
 
@@ -65,6 +66,7 @@ def refused(verb: str, args: dict[str, Any]) -> str:
         ("node-edit", {"id": 1, "priority": HUGE}),
         ("node-remove", {"id": HUGE}),
         ("vm-start", {"vm": "x" * 300}),
+        ("vm-start", {"vm": "仮" * 86}),
         ("vm-start", {"vm": "x" * 3_000_000}),
         ("vm-start", {"vm": "\ud800"}),
         ("vm-start", {"vm": "a\0b"}),
@@ -74,6 +76,8 @@ def refused(verb: str, args: dict[str, Any]) -> str:
         ("vm-set", {"vm": "web", "nodes": deep(900)}),
         ("vm-set", {"vm": "web", "together": {"a": {"b": [["c"]]}}}),
         ("maintenance", {"node": HUGE, "on": True}),
+        ("panic", {"reason": None}),
+        ("panic", {"reason": 7}),
         ("fence", {"node": -1}),
         ("fence", {"node": 1, "x" * 500: 1}),
         ("fence", {"node": 1, "\ud800": 1}),
@@ -88,10 +92,25 @@ def test_the_line_says_which_argument() -> None:
     assert "version" in refused("config-revert", {"version": VERSION_MAX + 1})
 
 
+@pytest.mark.parametrize(
+    ("verb", "args", "named"),
+    [
+        ("vm-start", {}, "`vm`"),
+        ("vm-move", {"vm": "web", "live": None}, "live: "),
+        ("vm-set", {"vm": "web", "prefer": [{"node": 1, "score": 0}]}, "prefer[0].score: "),
+        ("node-edit", {"id": 1, "replication": "\x1b" + "x" * 1000}, "replication: "),
+    ],
+)
+def test_a_wrong_type_names_the_argument_and_the_manual(verb: str, args: dict[str, Any], named: str) -> None:
+    line = refused(verb, args)
+    assert named in line
+    assert line.endswith("see corolistener-json(7)")
+
+
 def test_what_can_be_carried_is_let_through() -> None:
     validate_arguments("config-push", {"text": "AAAA" * 1000})
     validate_arguments("vm-set", {"vm": "仮想" * 30, "nodes": [1, 2], "together": ["a"], "managed": True, "order": None})
-    assert parse_vm_name({"vm": "仮" * 85}) == "仮" * 85
+    assert parsed("vm-start", {"vm": "仮" * 85}) == StartRequest(VmName("仮" * 85))
 
 
 def test_shown_is_short_and_printable() -> None:
