@@ -12,7 +12,15 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 
 from corolistener.cli.common.outputs import Simulated
-from corolistener.cli.common.parser import EX_USAGE, Parser, add_redact_options, complain, forbid_combination, parse_seconds
+from corolistener.cli.common.parser import (
+    EX_USAGE,
+    Parser,
+    add_redact_options,
+    complain,
+    forbid_combination,
+    parse_seconds,
+    whole_number,
+)
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.log_codes import Note
 from corolistener.errors import ConfigError
@@ -59,14 +67,17 @@ def add_arguments(parser: Parser) -> None:
         "file", metavar="FILE", nargs="?", help="scenario file: description, commands and expected output"
     )
     parser.add_argument(
-        "--seed", type=_parse_whole_number, metavar="N", help="generate a random cluster and its faults from this number"
+        "--seed", type=whole_number(), metavar="N", help="generate a random cluster and its faults from this number"
     )
     nodes = parser.add_argument(
-        "--nodes", type=_parse_node_count, metavar="N", help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}"
+        "--nodes",
+        type=whole_number(NODES_LEAST, NODES_MOST),
+        metavar="N",
+        help=f"with --seed: number of nodes, {NODES_LEAST} to {NODES_MOST}",
     )
     vms = parser.add_argument(
         "--vms",
-        type=_parse_vm_count,
+        type=whole_number(1, VMS_MOST),
         metavar="N",
         help=f"with --seed: maximum number of VMs, 1 to {VMS_MOST} (default: no VMs)",
     )
@@ -89,24 +100,6 @@ def run(args: argparse.Namespace) -> int:
         return _play_scenario(args.file, teller)
     nodes = (args.nodes, args.nodes) if args.nodes else (seeds.NODES_LEAST, 5)
     return _play_seed(args.seed, nodes, round((args.hours or 1 / 60) * 3_600_000), args.vms or 0, teller)
-
-
-def _parse_whole_number(text: str) -> int:
-    if not (text.isascii() and text.isdigit()):
-        raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
-    return int(text)
-
-
-def _parse_node_count(text: str) -> int:
-    if not NODES_LEAST <= _parse_whole_number(text) <= NODES_MOST:
-        raise argparse.ArgumentTypeError(f"expected {NODES_LEAST} to {NODES_MOST} nodes, found {text}")
-    return int(text)
-
-
-def _parse_vm_count(text: str) -> int:
-    if not 1 <= _parse_whole_number(text) <= VMS_MOST:
-        raise argparse.ArgumentTypeError(f"expected 1 to {VMS_MOST} VMs, found {text}")
-    return int(text)
 
 
 def _parse_hours(text: str) -> float:

@@ -13,7 +13,7 @@ import re
 import socket
 
 from corolistener.cli.common import run_directory
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, forbid_combination, whole_number
 from corolistener.monitor import access
 
 PORT = 5410
@@ -31,7 +31,13 @@ def add_arguments(parser: Parser) -> None:
         default="127.0.0.1",
         help="IP address to listen on (default: 127.0.0.1)",
     )
-    port = add("--port", metavar="PORT", type=_parse_port, default=PORT, help=f"TCP port (default: {PORT}; 0: any free port)")
+    port = add(
+        "--port",
+        metavar="PORT",
+        type=whole_number(0, 65535),
+        default=PORT,
+        help=f"TCP port (default: {PORT}; 0: any free port)",
+    )
     unix = add("--socket", metavar="PATH", type=_parse_socket_path, help="serve Cockpit's page on this new Unix socket instead")
     forbid_combination(parser, unix, listen, port)
     add(
@@ -53,12 +59,6 @@ def _parse_address(text: str) -> str:
         return str(ipaddress.ip_address(text))
     except ValueError:
         raise argparse.ArgumentTypeError(f"expected an IP address without a port, such as 0.0.0.0, found {text!r}") from None
-
-
-def _parse_port(text: str) -> int:
-    if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:
-        raise argparse.ArgumentTypeError(f"expected 0 to 65535, found {text!r}")
-    return int(text)
 
 
 def _parse_socket_path(text: str) -> str:

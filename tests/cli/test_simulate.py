@@ -100,8 +100,8 @@ def test_what_is_no_story(tmp_path: Path, capsys: pytest.CaptureFixture[str], te
     [
         ([], "simulate needs either a scenario FILE or --seed N"),
         (["story", "--seed", "1"], "simulate needs either a scenario FILE or --seed N"),
-        (["--seed", "x"], "argument --seed: expected a whole number, found 'x'"),
-        (["--seed", "1", "--nodes", "1"], "argument --nodes: expected 2 to 30 nodes, found 1"),
+        (["--seed", "x"], "argument --seed: expected a whole number from 0, found 'x'"),
+        (["--seed", "1", "--nodes", "1"], "argument --nodes: expected a whole number from 2 to 30, found '1'"),
         (["--seed", "1", "--hours", "nan"], "argument --hours: expected hours, more than 0 and at most 24, found 'nan'"),
     ],
 )

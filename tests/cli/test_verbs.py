@@ -32,7 +32,7 @@ PROGRAM = Path(sys.executable).with_name("corolistener")
         (["status", "now"], "unknown word 'now'"),
         (["config", "pish"], "unknown verb 'pish'; did you mean 'push'?"),
         (["config"], "the following arguments are required: show|diff|log|pull|push|revert|keygen"),
-        (["config", "revert", "x"], "argument VERSION: 'x' is not a version"),
+        (["config", "revert", "x"], "argument VERSION: expected a whole number"),
         (["node", "add", "10.0.0.1", "--nmae", "d"], "unknown option '--nmae'; did you mean '--name'?"),
         (["node", "add"], "the following arguments are required: ADDRESS"),
         (["node", "add", "10.0.0.1", "here"], "argument ADDRESS: expected an IPv4 or IPv6 address, found 'here'"),

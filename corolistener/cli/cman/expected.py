@@ -8,9 +8,7 @@ from corolistener.cli.common.parser import Parser
 
 def add_arguments(parser: Parser) -> None:
     """Add the argument N."""
-    parser.add_argument(
-        "votes", metavar="N", type=votes.parse_votes, help="expected votes; at least the number of votes present"
-    )
+    parser.add_argument("votes", metavar="N", type=votes.VOTES, help="expected votes; at least the number of votes present")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -5,23 +5,16 @@ from typing import Any
 
 from corolistener.answers.changes import Changed
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.parser import Parser, complain, whole_number
 from corolistener.text import render
+
+VOTES = whole_number(0, 10**9 - 1)
 
 
 def add_arguments(parser: Parser) -> None:
     """Add the arguments N, --node."""
-    parser.add_argument(
-        "votes", metavar="N", type=parse_votes, help="number of votes; with 0 the node does not count toward quorum"
-    )
+    parser.add_argument("votes", metavar="N", type=VOTES, help="number of votes; with 0 the node does not count toward quorum")
     parser.add_argument("--node", metavar="NODE", help="id or name (default: this node)")
-
-
-def parse_votes(text: str) -> int:
-    """Parse a number of votes."""
-    if not (text.isascii() and text.isdigit() and len(text) < 10):
-        raise argparse.ArgumentTypeError(f"expected a number of votes, found {text!r}")
-    return int(text)
 
 
 def run(args: argparse.Namespace) -> int:

@@ -158,6 +158,18 @@ def parse_node_list(text: str) -> list[str]:
     return nodes
 
 
+def whole_number(least: int = 0, most: int | None = None) -> Callable[[str], int]:
+    """Return the type of an argument that is a whole number from `least` to `most`."""
+    limits = f"from {least}" if most is None else f"from {least} to {most}"
+
+    def parse_whole_number(text: str) -> int:
+        if re.fullmatch(r"-?[0-9]{1,100}", text) and int(text) >= least and (most is None or int(text) <= most):
+            return int(text)
+        raise argparse.ArgumentTypeError(f"expected a whole number {limits}, found {text[:60]!r}")
+
+    return parse_whole_number
+
+
 def parse_seconds(text: str, unit: str = "s") -> float:
     """Parse a number of seconds, or of another `unit`, or a duration such as 2min."""
     with contextlib.suppress(ValueError):

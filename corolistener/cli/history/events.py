@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import re
 import sys
 import time
 from collections.abc import Iterable, Iterator
@@ -11,7 +10,7 @@ from msgspec.structs import replace
 
 from corolistener.answers.history import Events
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, complain, did_you_mean
+from corolistener.cli.common.parser import Parser, complain, did_you_mean, whole_number
 from corolistener.cli.history import times
 from corolistener.cli.history.stores import Found, Stores
 from corolistener.effects.store.reader import Row, Wanted
@@ -36,7 +35,9 @@ def add_arguments(parser: Parser) -> None:
     """Add the filters, --last, --local, --details, --json, and either --follow or --all."""
     times.add_option(parser, "--since", f"events since this time, such as {times.EXAMPLES}", times.parse_time)
     times.add_option(parser, "--until", "events before this time", times.parse_time)
-    parser.add_argument("--last", metavar="N", type=_parse_count, help=f"only the newest N events, at most {LAST_MOST}")
+    parser.add_argument(
+        "--last", metavar="N", type=whole_number(1, LAST_MOST), help=f"only the newest N events, at most {LAST_MOST}"
+    )
     parser.add_argument("--vm", metavar="NAME", help="events about this VM")
     parser.add_argument("--node", metavar="NODE", help="events logged by NODE or about NODE (id or name)")
     parser.add_argument(
@@ -49,12 +50,6 @@ def add_arguments(parser: Parser) -> None:
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--follow", action="store_true", help="show new events as they occur, until Ctrl-C")
     which.add_argument("--all", action="store_true", help="exit with status 1 if a node's records are out of reach")
-
-
-def _parse_count(text: str) -> int:
-    if not re.fullmatch("[0-9]{1,4}", text) or not 1 <= int(text) <= LAST_MOST:
-        raise argparse.ArgumentTypeError(f"expected a number from 1 to {LAST_MOST}, found {text!r}")
-    return int(text)
 
 
 def parse_log_code(text: str) -> str:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from corolistener.answers import history as answers
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.parser import Parser, whole_number
 from corolistener.cli.history.stores import Found, Stores
 from corolistener.core.protocol import commands
 from corolistener.effects.store.reader import Row, Wanted
@@ -79,13 +79,9 @@ def add_arguments(parser: Parser) -> None:
         each.add_argument("--local", action="store_true", help="read only this node's store")
     for name in ("last", "show"):
         actions.choices[name].add_argument("--details", action="store_true", help="also show the log entries of all nodes")
-        actions.choices[name].add_argument("--entries", metavar="N", type=_parse_count, help="show only the N main log entries")
-
-
-def _parse_count(text: str) -> int:
-    if not re.fullmatch("[0-9]{1,9}", text):
-        raise argparse.ArgumentTypeError(f"expected a number, found {text!r}")
-    return int(text)
+        actions.choices[name].add_argument(
+            "--entries", metavar="N", type=whole_number(), help="show only the N main log entries"
+        )
 
 
 def _parse_incident_id(text: str) -> str:

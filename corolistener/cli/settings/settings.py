@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -12,7 +13,7 @@ from pathlib import Path
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ShownSettings
-from corolistener.cli.common.parser import Parser, complain, did_you_mean
+from corolistener.cli.common.parser import Parser, complain, did_you_mean, whole_number
 from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
 from corolistener.core.model.config import NO_SERVICE
@@ -33,7 +34,7 @@ def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `settings`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     show = verbs.add_parser("show", help="print the shared settings without secrets, and where they are not in effect")
-    show.add_argument("version", metavar="VERSION", nargs="?", type=_parse_version_number, help="an earlier version")
+    show.add_argument("version", metavar="VERSION", nargs="?", type=whole_number(), help="an earlier version")
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     get = verbs.add_parser("get", help="print the value that this node has for a key")
     get.add_argument("key", metavar="KEY", help="such as vms.tolerate")
@@ -49,16 +50,6 @@ def add_arguments(parser: Parser) -> None:
     verbs.add_parser("restart", help="restart the daemons on which a setting waits for that, one after the other")
     for changes in (put, unset, edit):
         changes.add_argument("--restart", action="store_true", help="then run `settings restart` without asking")
-
-
-def _parse_version_number(text: str) -> int:
-    if not _is_version(text):
-        raise argparse.ArgumentTypeError(f"expected the number of a version, found {text!r}")
-    return int(text)
-
-
-def _is_version(text: str) -> bool:
-    return text.isascii() and text.isdigit() and len(text) <= 15
 
 
 def run(args: argparse.Namespace) -> int:
@@ -135,7 +126,7 @@ def _run_get(args: argparse.Namespace) -> int:
 
 def _run_diff(args: argparse.Namespace) -> int:
     present = changing.read_version(args.config)
-    if args.other is None or _is_version(args.other):
+    if args.other is None or re.fullmatch("[0-9]{1,15}", args.other):
         since = max(present.id.version - 1, 0) if args.other is None else int(args.other)
         old, new = _lines_with_values(changing.read_version(args.config, since)), _lines_with_values(present)
     else:

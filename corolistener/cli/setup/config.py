@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from corolistener.answers.status import RolledBack
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ConfigVersion
-from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.parser import Parser, complain, whole_number
 from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
 from corolistener.text import render
 
@@ -41,7 +41,7 @@ def add_arguments(parser: Parser) -> None:
     """Add the subcommands of `config`."""
     verbs = parser.add_subparsers(dest="action", metavar="|".join(ACTIONS), required=True)
     show = verbs.add_parser("show", help="print corosync.conf, or a saved version of it")
-    show.add_argument("version", metavar="VERSION", nargs="?", type=_parse_version_number)
+    show.add_argument("version", metavar="VERSION", nargs="?", type=whole_number())
     diff = verbs.add_parser("diff", help="show the last change, all changes since VERSION, or what pushing FILE would change")
     diff.add_argument("other", metavar="FILE|VERSION", nargs="?")
     log = verbs.add_parser("log", help="list the versions saved on this node")
@@ -61,7 +61,7 @@ def add_arguments(parser: Parser) -> None:
     push = verbs.add_parser("push", help="replace the file on every node, as one transaction")
     push.add_argument("file", metavar="FILE", help="- reads stdin")
     revert = verbs.add_parser("revert", help="restore a saved version on every node, under a new version number")
-    revert.add_argument("version", metavar="VERSION", type=_parse_version_number)
+    revert.add_argument("version", metavar="VERSION", type=whole_number())
     keygen = verbs.add_parser("keygen", help="generate the shared key that authenticates nodes in `config pull`")
     how = keygen.add_mutually_exclusive_group()
     how.add_argument("--force", action="store_true", help="replace the current key, on this node only")
@@ -71,20 +71,10 @@ def add_arguments(parser: Parser) -> None:
     which = qdevice.add_mutually_exclusive_group(required=True)
     which.add_argument("host", metavar="HOST", nargs="?", help="the machine outside the cluster that runs corosync-qnetd")
     which.add_argument("--remove", action="store_true", help="remove the device; two nodes get two_node again")
-    qdevice.add_argument("--port", type=_parse_port, metavar="N", help="the TCP port of corosync-qnetd (default: 5403)")
+    qdevice.add_argument(
+        "--port", type=whole_number(1, 65535), metavar="N", help="the TCP port of corosync-qnetd (default: 5403)"
+    )
     qdevice.add_argument("--no-tls", action="store_true", help="use no certificates; only for a trusted network")
-
-
-def _parse_port(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 2**16):
-        raise argparse.ArgumentTypeError(f"expected a port from 1 to 65535, found {text!r}")
-    return int(text)
-
-
-def _parse_version_number(text: str) -> int:
-    if not (text.isascii() and text.isdigit()):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a version: `corolistener config log` lists them")
-    return int(text)
 
 
 def run(args: argparse.Namespace) -> int:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import disk as disk_checks
 from corolistener.cli.common import outputs, session
-from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.parser import Parser, complain, whole_number
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import steps
 from corolistener.core.model.config import Cluster
@@ -39,7 +39,9 @@ def add_arguments(parser: Parser) -> None:
     new = verbs.add_parser("format", help="make DEVICE the heartbeat disk of this cluster; run it on one node")
     what = "a block device that all nodes reach, whose data is lost; or a directory or file on a share"
     new.add_argument("device", metavar="DEVICE", type=parse_device, help=what)
-    new.add_argument("--slots", type=_parse_slot_count, default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})")
+    new.add_argument(
+        "--slots", type=whole_number(1, SLOTS_MOST), default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})"
+    )
     new.add_argument("--force", action="store_true", help="also overwrite a file system, another signature or an idle disk")
     new.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     new.set_defaults(perform=_run_format)
@@ -70,12 +72,6 @@ def resolve_heartbeat_path(path: str, present: str | None) -> str:
     if storage_probe.is_device_path(path) or not call_with_timeout(path, lambda: os.path.isdir(path)):
         return path
     return present if present is not None and Path(present).parent == Path(path, HIDDEN) else new_heartbeat_path(path)
-
-
-def _parse_slot_count(text: str) -> int:
-    if not (text.isascii() and text.isdigit() and len(text) < 9 and 1 <= int(text) <= SLOTS_MOST):
-        raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {SLOTS_MOST}, found {text[:60]!r}")
-    return int(text)
 
 
 def run(args: argparse.Namespace) -> int:

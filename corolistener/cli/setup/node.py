@@ -9,7 +9,7 @@ from corolistener.answers.changes import JoinToken
 from corolistener.answers.vms import Carrier
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, parse_optional_name, split_nonempty_list
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, parse_optional_name, split_nonempty_list, whole_number
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import last_copies
 from corolistener.errors import CorolistenerError, RequestRefused
@@ -32,7 +32,9 @@ def add_arguments(parser: Parser) -> None:
     add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_parse_addresses, help=words)
     add.add_argument("--address", type=_parse_addresses, help="the same as one ADDRESS")
     add.add_argument(
-        "--id", type=_parse_node_id, help="node id when adding a single node (default: the lowest unused id from 2)"
+        "--id",
+        type=whole_number(1, NODEID_MOST),
+        help="node id when adding a single node (default: the lowest unused id from 2)",
     )
     add.add_argument("--old-protocol", action="store_true", help="has no effect")
     _add_node_options(add)
@@ -63,18 +65,8 @@ def _parse_address(text: str) -> str:
         raise argparse.ArgumentTypeError(f"expected an IPv4 or IPv6 address, found {text!r}") from None
 
 
-def _parse_bounded_int(text: str, least: int, most: int) -> int:
-    if not (text.isascii() and text.isdigit()) or not least <= int(text) <= most:
-        raise argparse.ArgumentTypeError(f"expected a whole number from {least} to {most}, found {text!r}")
-    return int(text)
-
-
-def _parse_node_id(text: str) -> int:
-    return _parse_bounded_int(text, 1, NODEID_MOST)
-
-
 def _parse_priority(text: str) -> int:
-    return 0 if text.lower() == NONE else _parse_bounded_int(text, 0, PRIORITY_MOST)
+    return 0 if text.lower() == NONE else whole_number(0, PRIORITY_MOST)(text)
 
 
 def run(args: argparse.Namespace) -> int:

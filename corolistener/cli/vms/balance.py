@@ -5,7 +5,7 @@ import json
 
 from corolistener.answers.vms import Balance
 from corolistener.cli.common import dry_runs, session, waiting
-from corolistener.cli.common.parser import Parser, forbid_combination
+from corolistener.cli.common.parser import Parser, forbid_combination, whole_number
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
@@ -19,19 +19,13 @@ def add_arguments(parser: Parser) -> None:
     """Add the arguments --dry-run, --most, --cancel, --json, --overcommit and --wait."""
     dry = parser.add_argument("--dry-run", action="store_true", help="show the moves, and change nothing")
     most = parser.add_argument(
-        "--most", type=_parse_move_count, metavar="N", help=f"make at most N migrations (default: {MOVES})"
+        "--most", type=whole_number(1, MOVES_MOST), metavar="N", help=f"make at most N migrations (default: {MOVES})"
     )
     cancel = parser.add_argument("--cancel", action="store_true", help="drop the moves of a balance that have not begun")
     parser.add_argument("--json", action="store_true", help="with --dry-run: print JSON; keys are stable")
     forbid_combination(parser, cancel, dry, most)
     waiting.add_overcommit_option(parser)
     waiting.add_wait_options(parser, dry)
-
-
-def _parse_move_count(text: str) -> int:
-    if text not in map(str, range(1, MOVES_MOST + 1)):
-        raise argparse.ArgumentTypeError(f"expected a number of migrations from 1 to {MOVES_MOST}, found {text!r}")
-    return int(text)
 
 
 def run(args: argparse.Namespace) -> int:

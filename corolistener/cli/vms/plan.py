@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from corolistener.answers.vms import Forecast, Layout
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, parse_node_list
+from corolistener.cli.common.parser import Parser, parse_node_list, whole_number
 from corolistener.cli.common.printing import print_lines
 from corolistener.text import failover_time, unprotected_text, vm_text
 
@@ -22,15 +22,9 @@ def add_arguments(parser: Parser) -> None:
     which = parser.add_mutually_exclusive_group(required=True)
     which.add_argument("--lose", metavar="NODE,...", type=parse_node_list, help="ids or names of nodes")
     which.add_argument(
-        "--any", metavar="N", type=_parse_node_count, help="check every loss of up to N nodes, and name the worst case"
+        "--any", metavar="N", type=whole_number(1, ANY_MOST), help="check every loss of up to N nodes, and name the worst case"
     )
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
-
-
-def _parse_node_count(text: str) -> int:
-    if text not in map(str, range(1, ANY_MOST + 1)):
-        raise argparse.ArgumentTypeError(f"expected a number of nodes from 1 to {ANY_MOST}, found {text!r}")
-    return int(text)
 
 
 def run(args: argparse.Namespace) -> int:

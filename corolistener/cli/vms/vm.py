@@ -15,6 +15,7 @@ from corolistener.cli.common.parser import (
     parse_list_argument,
     parse_node_list,
     parse_seconds,
+    whole_number,
 )
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
@@ -27,6 +28,7 @@ from corolistener.text import render, unprotected_text, vm_table, vm_text
 
 ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget", "dismiss")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
+RANK_MOST = 10**9 - 1
 POLICY_KEYS = ("priority", "order", "boot-wait", "together", "apart", "nodes", "prefer", "failback", "manage")
 REREAD_S = 2.0
 """How long `vm set --manage yes` waits for the node to read the changed VM."""
@@ -126,11 +128,7 @@ def _add_policy_options(parser: argparse.ArgumentParser) -> None:
 
 
 def _parse_rank(text: str) -> int:
-    if text.lower() == NONE:
-        return 0
-    if not re.fullmatch(r"-?[0-9]{1,9}", text):
-        raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
-    return int(text)
+    return 0 if text.lower() == NONE else whole_number(-RANK_MOST, RANK_MOST)(text)
 
 
 def _parse_boot_wait(text: str) -> int:

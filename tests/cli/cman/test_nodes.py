@@ -81,7 +81,7 @@ def test_watch_prints_changes_and_outlasts_the_daemon(
     ("words", "said"),
     [
         ("nodes -F id,nam", "unknown field 'nam'; one of id, name"),
-        ("votes -1", "expected a number of votes"),
+        ("votes -1", "expected a whole number from 0"),
         ("debug cor info", "unknown room 'cor'; did you mean 'core'?"),
         ("leave --remove --no-wait", "not allowed with"),
         ("--watch", "--watch must be used with -l"),

@@ -100,7 +100,7 @@ def test_follow_shows_what_comes(root: Path, store: Path) -> None:
     ("words", "status", "why"),
     [
         ("--since lately", 2, "expected a time such as 2026-01-31T17:30, 17:30, today (all in UTC), 1h30m or"),
-        ("--last 0", 2, "expected a number from 1 to 1000"),
+        ("--last 0", 2, "expected a whole number from 1 to 1000"),
         ("--code vm-place", 2, "unknown code 'vm-place'; did you mean 'vm-placed'?"),
         ("--node nowhere", 1, "there is no node 'nowhere'; there are"),
     ],

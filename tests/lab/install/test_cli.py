@@ -324,7 +324,7 @@ def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:
         (["status", "--jsno"], 2, "did you mean '--json'?"),
         (["config", "pul"], 2, "did you mean 'pull'?"),
         (["config", "push"], 2, "required: FILE"),
-        (["config", "revert", "last"], 2, "'last' is not a version"),
+        (["config", "revert", "last"], 2, "expected a whole number"),
         (["node", "edit", "2", "--priority", "first"], 2, "expected a whole number"),
         (["-l", "now"], 2, "-l takes no verb"),
         (["config", "push", "/nowhere"], 78, "/nowhere: cannot be read: No such file"),
