@@ -8,8 +8,9 @@ from typing import NamedTuple
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.core.model.mirrors import WHOLE
+from corolistener.core.model.sizes import format_bytes
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
-from corolistener.text import hold_text, mirror_text, render, vm_text
+from corolistener.text import hold_text, mirror_text, render
 
 LIST = "`corolistener mirror list`"
 WITH_DATA = ("filling", "ready", "closing")
@@ -290,7 +291,7 @@ def _has_differing_blocks(seen: Seen) -> bool:
 
 
 def _differences_text(found: list[Seen]) -> str:
-    amount = mirror_text.format_bytes(sum(each.mirror["scrub"]["differing"] for each in found))
+    amount = format_bytes(sum(each.mirror["scrub"]["differing"] for each in found))
     return f"a scrub has found that the copies of {_join_mirror_names(found)} differ in {amount}"
 
 
@@ -488,7 +489,7 @@ def _mirror_kept(answers: Answers, names: Names) -> Iterator[Fault]:
 def _mirror_host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
     """A successor needs the other copy. Without it, `mirror-unusable` has the remedy."""
     if found := [each for each in _host_views(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
-        room = vm_text.format_mib(sum(each.mirror["size"] for each in found) >> 20)
+        room = format_bytes(sum(each.mirror["size"] for each in found))
         text = f"there is no second copy of {_join_mirror_names(found)}: its host was removed, and no member can succeed it"
         needed = f"more than {room} free and the same sector size"
         yield Fault(text, f"join a host whose [vms] mirror_group has {needed}, and it gets the data by itself")

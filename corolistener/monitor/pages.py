@@ -12,6 +12,7 @@ from markupsafe import Markup
 
 from corolistener.answers.history import Event, Incident
 from corolistener.answers.status import Status
+from corolistener.core.model.sizes import format_bytes
 from corolistener.diagnosis.causes import group_by_cause
 from corolistener.diagnosis.problems import healthy_duties
 from corolistener.diagnosis.verdict import judge_cluster
@@ -231,6 +232,7 @@ class Pages:
             "said": _mark_up_commands,
             "ago": _format_age,
             "memory": vm_text.format_mib,
+            "bytes": format_bytes,
             "duration": render.duration,
         }
         self._templates.filters["clock"] = _format_time_or_date

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.answers.status import Replica, Status
-from corolistener.core.model.databases import format_bytes
+from corolistener.core.model.sizes import format_bytes
 from corolistener.text import render, vm_text
 
 STATES = {

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
+from corolistener.core.model.sizes import format_bytes
 from corolistener.text import render, vm_text
 
 STATES = {
@@ -92,10 +93,6 @@ def describe_copy(mirror: MirroredDisk, copy: MirrorCopy, names: dict[int, str])
     """Return a copy's state as a sentence: `n2's copy of web is behind: 43 %, 4 minutes left`."""
     headline = f"{vm_text.node_name(names, copy['node'])}'s copy of {mirror['name']} {render.describe(STATES, copy['state'])}"
     return ": ".join(filter(None, (headline, format_progress(copy))))
-
-
-def format_bytes(size: int) -> str:
-    return f"{size >> 10} KiB" if size < 1 << 20 else vm_text.format_mib(size >> 20)
 
 
 def describe_scrub(mirror: MirroredDisk) -> str:

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any
-from unicodedata import category, east_asian_width, normalize
 
 from corolistener.answers.changes import Changed
 from corolistener.answers.losses import Tolerance
@@ -454,16 +453,9 @@ def describe_pull_result(result: str, local: object, chosen: object) -> str:
 
 def table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
     """Format rows as left-aligned columns, separated by two blanks. Control characters are replaced."""
+    from rich.cells import cell_len  # only commands that print a table pay for this import
+
     shown = [[replace_control_characters(field) for field in row] for row in rows]
-    widths = [max(map(display_width, column)) for column in zip(*shown, strict=True)]
+    widths = [max(map(cell_len, column)) for column in zip(*shown, strict=True)]
     for row in shown:
-        yield "  ".join(field + " " * (most - display_width(field)) for field, most in zip(row, widths, strict=True)).rstrip()
-
-
-def display_width(text: str) -> int:
-    """Return the width of `text` in terminal columns. Wide East Asian characters and emoji count as 2,
-    combining accents as 0."""
-    if text.isascii():
-        return len(text)
-    letters = [each for each in normalize("NFC", text) if category(each) not in ("Mn", "Me")]
-    return len(letters) + sum(east_asian_width(each) in "WF" for each in letters)
+        yield "  ".join(field + " " * (most - cell_len(field)) for field, most in zip(row, widths, strict=True)).rstrip()

@@ -20,6 +20,7 @@ from corolistener.answers.vms import (
     Vm,
 )
 from corolistener.core.model.preference_limits import FAILURES_MOST
+from corolistener.core.model.sizes import format_bytes
 from corolistener.core.placement.obstacles import MORE_MEMORY, Obstacle, describe_need, format_refusal_tuples
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.text import failover_time, hold_text, render
@@ -48,10 +49,7 @@ def join_words(words: Sequence[str], most: int = 20) -> str:
 
 
 def format_mib(mib: int | None) -> str:
-    """Format a memory size, for example `512 MiB`, `4 GiB` or `1.5 GiB`."""
-    if mib is None:
-        return "-"
-    return f"{mib} MiB" if abs(mib) < 1024 else f"{round(mib / 1024, 1):g} GiB"
+    return "-" if mib is None else format_bytes(mib << 20)
 
 
 def format_count(vms: int) -> str:

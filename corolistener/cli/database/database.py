@@ -11,7 +11,7 @@ from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, did_you_mean
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
-from corolistener.core.model.databases import format_bytes
+from corolistener.core.model.sizes import format_bytes
 from corolistener.errors import RequestRefused
 from corolistener.integrations.postgresql import kept
 from corolistener.integrations.postgresql.contract import Failure

@@ -15,6 +15,7 @@ from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session
 from corolistener.cli.mirror import sizes
 from corolistener.core.model.mirrors import SIZE_LEAST
+from corolistener.core.model.sizes import format_bytes
 from corolistener.effects.mirror import names
 from corolistener.host import qcow2_use, workers
 from corolistener.host.qcow2_use import Use
@@ -72,8 +73,8 @@ def usage_lines(config: str | None, mirrors: Iterable[MirroredDisk], me: int) ->
 
 
 def describe_usage(mirror: MirroredDisk, use: Use) -> str:
-    taken = f"{sizes.format_rounded(use.used)} of {sizes.format_exact(mirror['size'])}"
-    return f"{mirror['name']} holds a qcow2 disk of {sizes.format_rounded(use.disk)}, which takes {taken} with its snapshots"
+    taken = f"{format_bytes(use.used)} of {format_bytes(mirror['size'])}"
+    return f"{mirror['name']} holds a qcow2 disk of {format_bytes(use.disk)}, which takes {taken} with its snapshots"
 
 
 def shortage_warning(mirror: MirroredDisk, use: Use) -> str:
@@ -91,5 +92,5 @@ def shortage_warning(mirror: MirroredDisk, use: Use) -> str:
     if free < room / 2:
         grow = f"`corolistener mirror grow {name} {sizes.format_exact(size + room)}`"
         mend = f"run {grow}, or delete a snapshot before it is full"
-        return f"{name} has {sizes.format_rounded(free)} left, and its guest pauses when it is full: {mend}"
+        return f"{name} has {format_bytes(free)} left, and its guest pauses when it is full: {mend}"
     return ""

@@ -35,9 +35,3 @@ def format_exact(size: int) -> str:
     whole = math.ceil(size / SIZE_UNIT) * SIZE_UNIT
     unit = next(each for each in "TGM" if whole % UNITS[each] == 0)
     return f"{whole // UNITS[unit]}{unit}"
-
-
-def format_rounded(size: int) -> str:
-    """Return a size for reading, with at most one decimal."""
-    unit = next((each for each in "TG" if size >= UNITS[each]), "M")
-    return f"{round(size / UNITS[unit], 1):g}{unit}"

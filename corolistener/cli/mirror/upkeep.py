@@ -5,6 +5,7 @@ import argparse
 from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session
 from corolistener.cli.mirror.following import STALL_S, Follower, copy_on
+from corolistener.core.model.sizes import format_bytes
 from corolistener.diagnosis.mirrors import differs_widely
 from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text
@@ -71,7 +72,7 @@ def _scrub_result_line(follower: Follower, mirror: MirroredDisk, number: int) ->
         raise RequestRefused("failed", f"the scrub of {follower.name} {why}")
     if not scrub["differing"]:
         return f"the copies of {follower.name} are equal, and can be read"
-    differ = f"the copies of {follower.name} differ in {mirror_text.format_bytes(scrub['differing'])}"
+    differ = f"the copies of {follower.name} differ in {format_bytes(scrub['differing'])}"
     if differs_widely(mirror):
         return f"{differ}; nothing was overwritten, and `corolistener status` says what to do"
     return f"{differ}; nothing was overwritten; {mirror_text.HARMLESS}"

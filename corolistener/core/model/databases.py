@@ -142,14 +142,6 @@ def fork_position(one: History, other: History) -> int:
     return 0
 
 
-def format_bytes(count: int) -> str:
-    """Return a number of bytes for people."""
-    for unit, shift in (("GB", 30), ("MB", 20), ("kB", 10)):
-        if count >> shift:
-            return f"{count / (1 << shift):.1f} {unit}"
-    return f"{count} bytes"
-
-
 Value = TypeVar("Value", Server, Lineage, Succession)
 _ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0, "standbys": 0, "names": Server()}
 

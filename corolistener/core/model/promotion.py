@@ -24,8 +24,8 @@ from corolistener.core.model.databases import (
     Server,
     Succession,
     fork_position,
-    format_bytes,
 )
+from corolistener.core.model.sizes import format_bytes
 
 SILENT_MS = 20_000
 """How long a promotion waits for the server of a member that does not answer, if the rule can do without that server."""

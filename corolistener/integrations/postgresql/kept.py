@@ -10,7 +10,7 @@ import shutil
 import time
 from typing import NamedTuple
 
-from corolistener.core.model.databases import format_bytes
+from corolistener.core.model.sizes import format_bytes
 from corolistener.integrations.postgresql.contract import Failure, log_line
 from corolistener.integrations.postgresql.directory import Directory, fsync_path, list_directory, read_text_or_empty
 

@@ -6,7 +6,7 @@ import stat
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from corolistener.core.model.databases import format_bytes
+from corolistener.core.model.sizes import format_bytes
 from corolistener.integrations.postgresql import kept, postmaster, programs, survey
 from corolistener.integrations.postgresql.connection import Link, NoAnswer, connection_string
 from corolistener.integrations.postgresql.contract import Failure, fact_from_daemon

@@ -49,7 +49,7 @@ def test_two_branches_that_an_earlier_release_made_are_left_to_the_operator() ->
 def test_a_server_that_missed_the_last_promotion_waits_until_an_operator_accepts_the_loss() -> None:
     lineage = Lineage("7", 2, SECOND, position=2548)
     step, why = decide(server(1, 700), server(2), server(3, 400), lineage=lineage, waited_ms=LONG_AGO)
-    assert (step, "n1 lacks at least 2.0 kB" in why, promotion.OVERRULE in why) == (Step.WAIT, True, True)
+    assert (step, "n1 lacks at least 2 KiB" in why, promotion.OVERRULE in why) == (Step.WAIT, True, True)
     assert decide(server(1, 700), server(2), server(3, 400), lineage=lineage, overruled=True)[0] is Step.PROMOTE
 
 
