@@ -1,6 +1,5 @@
-"""Reads the files that a user writes or names: with a size limit, and in the encodings that editors save. Blocks."""
+"""Reads the files that a user writes or names: with a size limit, and in UTF-8. Blocks."""
 
-import json
 import os
 import select
 import stat
@@ -47,9 +46,11 @@ def _await_pipe_writer(file: BinaryIO) -> bytes:
 
 
 def decode(data: bytes, path: str, errors: str = "strict") -> str:
-    """Decode UTF-8, UTF-16 or UTF-32. Return the text with LF line ends and without byte order marks. Raises ConfigError."""
+    """Decode UTF-8. Return the text with LF line ends and without byte order marks. Raises ConfigError."""
+    if b"\0" in data[:4]:  # such a file can be valid UTF-8, in which no key would be found
+        raise ConfigError(path, 0, "not UTF-8: it has NUL bytes, like UTF-16 or UTF-32; save the file as UTF-8")
     try:
-        text = data.decode(json.detect_encoding(data), errors)
+        text = data.decode("utf-8-sig", errors)
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise ConfigError(path, line, f"not UTF-8: byte {error.start}; save the file as UTF-8") from None

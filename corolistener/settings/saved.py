@@ -71,6 +71,7 @@ def extract_directories(path: str | None) -> dict[str, str]:
         if not os.path.isfile(path or PATH):  # opening a named pipe would hang
             return {}
         with open(path or PATH, "rb") as file:
-            return dict(SAID.findall(text_files.decode(file.read(MOST), file.name, "replace")))
+            data = file.read(MOST).replace(b"\0", b"")  # a file in UTF-16 is invalid, but must lead to the last good settings
+        return dict(SAID.findall(text_files.decode(data, file.name, "ignore")))
     except OSError:
         return {}

@@ -202,6 +202,18 @@ def test_the_last_good_settings_are_used_and_what_is_wrong_is_told(here: Path) -
     assert "not TOML" in str(wrong)
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be", "utf-32"])
+def test_they_are_found_through_a_file_in_another_encoding(here: Path, encoding: str) -> None:
+    """0.8.0 reads such a file, so a node can be upgraded with it."""
+    path = written(here)
+    good = schema.load(path)
+    last_good.save(good, path)
+    Path(path).write_text(Path(path).read_text(), encoding)
+    used, wrong = last_good.load(path)
+    assert used == good
+    assert "UTF-16" in str(wrong)
+
+
 def test_they_are_not_used_where_others_can_change_a_program_that_they_name(here: Path) -> None:
     hook = here / "service"
     hook.write_text("#!/bin/sh\n")

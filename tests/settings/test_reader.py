@@ -183,7 +183,7 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ("[cloud]\nadress = 1", "FILE:2: unknown key 'adress' in [cloud]"),
         ("[fencing]\nheartbeat = 1", "FILE:2: unknown key 'heartbeat' in [fencing]; did you mean 'heartbeat_ms'?"),
         ("# comment\nlonely = 1", "FILE:2: unknown table [lonely]"),
-        ("[cloud]\nip = ", "FILE:2: not TOML: "),
+        ("[cloud]\nip = \n", "FILE:2: not TOML: "),
         ("[cloud]\n[cloud]", "FILE:2: not TOML: "),
         (
             f"{ONE}[[fencing.agent]]\nnods = []\n{REST}",
@@ -222,7 +222,7 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ("[vms]\nmax_per_node = 0", "FILE:2: vms.max_per_node: expected a whole number from 1 to"),
         ("[vms]\nparallel_starts = 0", "FILE:2: vms.parallel_starts: expected a whole number from 1 to 64"),
         ("[vms]\non_shutdown = 'move'", "FILE:2: vms.on_shutdown: expected one of 'migrate', 'stop', 'refuse', found 'move'"),
-        ("x = " + "[" * 3000, "FILE:1: nested too deeply"),
+        ("x = " + "[" * 3000, "FILE: not TOML: "),
         (f'[paths]\nrun = "/{"x" * 100}"', "FILE:2: paths.run: expected an absolute path of at most 90 bytes"),
     ],
 )

@@ -4,7 +4,6 @@ It changes nothing and needs no daemon.
 """
 
 import argparse
-import codecs
 import json
 import sys
 
@@ -29,7 +28,7 @@ def add_arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
-    converted = convert(_read_cluster_conf(args.file), args.file)
+    converted = convert(text_files.decode(text_files.read(args.file, BYTES_MOST, "a cluster.conf"), args.file), args.file)
     exact = unfiltered_stream(sys.stdout)  # the settings must keep their passwords
     if args.json:
         shown = Converted(corosync=converted.corosync, settings=converted.settings, notes=list(converted.notes))
@@ -43,10 +42,3 @@ def run(args: argparse.Namespace) -> int:
         print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}", file=exact)
         print("\n# ".join(["# ---- notes", *map(replace_control_characters, converted.notes)]))
     return 0
-
-
-def _read_cluster_conf(path: str) -> bytes | str:
-    """Return the file's text, or its bytes if only the XML declaration can tell their encoding."""
-    data = text_files.read(path, BYTES_MOST, "a cluster.conf")
-    marked = b"\0" in data[:4] or data.startswith(codecs.BOM_UTF8)  # editors do not update the declaration
-    return text_files.decode(data, path) if marked else data

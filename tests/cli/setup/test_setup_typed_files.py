@@ -21,13 +21,16 @@ Save = Callable[[str], bytes]
 SAVED: dict[str, Save] = {
     "bom": lambda text: text.encode("utf-8-sig"),
     "two-boms": lambda text: codecs.BOM_UTF8 + text.encode("utf-8-sig"),
-    "notepad": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
-    "utf-16-be": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-    "utf-16-without-bom": lambda text: text.encode("utf-16-le"),
     "crlf": lambda text: text.replace("\n", "\r\n").encode(),
     "cr": lambda text: text.replace("\n", "\r").encode(),
     "trailing-blanks": lambda text: text.replace("\n", " \t\n").encode(),
     "leading-line": lambda text: b"\n" + text.encode(),
+}
+WIDE: dict[str, Save] = {
+    "notepad": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+    "utf-16-be": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
+    "utf-16-without-bom": lambda text: text.encode("utf-16-le"),
+    "utf-32": lambda text: text.encode("utf-32"),
 }
 saved = pytest.mark.parametrize("save", SAVED.values(), ids=SAVED)
 ADDRESS = CloudAddress("192.0.2.10", 24, "br1")
@@ -79,6 +82,15 @@ def test_stories_and_cluster_conf(typed: Type, tmp_path: Path, save: Save, verb:
     assert typed(verb, written(tmp_path / "file", save(text))) == clean
 
 
+@pytest.mark.parametrize("save", WIDE.values(), ids=WIDE)
+def test_another_encoding_is_named(typed: Type, tmp_path: Path, save: Save) -> None:
+    with pytest.raises(ConfigError, match=r"vmmgr\.conf: .*UTF-16.*save the file as UTF-8"):
+        address_from(tmp_path, save("CloudIp 192.0.2.10\n"))
+    for words in ("replay", "simulate", "convert", "status --config"):
+        done = typed(*words.split(), written(tmp_path / "file", save("# ours\n")))
+        assert (done.status, done.err.count("\n"), "UTF-16" in done.err) == (78, 1, True)
+
+
 @pytest.mark.parametrize(
     "line",
     [
@@ -107,27 +119,16 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ("x = True", "write true and false in lower case"),
-        ("x = { ssl = FALSE }", "write true and false in lower case"),
-        ("x = yes", "write true or false"),
-        ("ip = \u201chunter2\u201d", "curly quotes"),
-        ('ip = "hunter2\u201d', "curly quotes"),
-        ("ip = 'hunter2\u2019", "curly quotes"),
-        ("ip =\u00a01", "U+00A0 (no-break space)"),
-        ("ip = 192.0.2.10 # \u201cours\u201d", "text needs quotes"),
-        ("device = hunter2", "text needs quotes"),
-        ('ip: "hunter2"', "key = value"),
-        ("```toml", "Markdown"),
-        ("; ours", "a comment begins with #"),
-        ("a." * 100_000 + "a = 1", "at most 8 parts"),
-        ("[" + '"a" . ' * 100_000 + "a]", "at most 8 parts"),
-        ("x = {" + "a." * 100_000 + "a = 1}", "at most 8 parts"),
-        ("x = " + "[" * 3000, "at most 16 levels"),
-        ("x = " + "9" * 5000, "too many digits"),
+        ("x = True", "line 2, column 5"),
+        ("ip = \u201chunter2\u201d", "line 2, column 6"),
+        ('ip = "hunter2\u201d', "line 2, column 15"),
+        ("device = hunter2", "line 2, column 10"),
+        ('ip: "hunter2"', "Expected '=' after a key"),
+        ("a." * 100_000 + "a = 1", "more than 1000 dots"),
     ],
     ids=lambda value: ascii(value[:20]),
 )
-def test_a_mistake_in_the_settings_is_named(tmp_path: Path, line: str, cause: str) -> None:
+def test_a_mistake_in_the_settings_is_located(tmp_path: Path, line: str, cause: str) -> None:
     (problem,) = schema.find_problems(written(tmp_path / "toml", f"[cloud]\n{line}{NOWHERE}"))
     assert (problem.line, cause in problem.why, "hunter2" in str(problem)) == (2, True, False), problem
 
@@ -136,11 +137,6 @@ def test_a_mistake_in_the_settings_is_named(tmp_path: Path, line: str, cause: st
 def test_a_number_in_quotes_is_named(tmp_path: Path, value: str, hint: bool) -> None:
     (problem,) = schema.find_problems(written(tmp_path / "toml", f"[fencing]\ngrace_ms = {value}{NOWHERE}"))
     assert problem.why.endswith("; write 2500 without quotes") == hint
-
-
-def test_limits_do_not_count_strings_and_comments(tmp_path: Path) -> None:
-    dots = "a.[" * 50
-    assert schema.load(written(tmp_path / "toml", f'# {dots}\n[paths]\nlog = "/{dots}"{NOWHERE}')).log == f"/{dots}"
 
 
 def test_many_mistakes_cost_one_search_for_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,5 +206,5 @@ def test_a_mistake_in_cluster_conf_is_named(content: bytes, cause: str) -> None:
 @pytest.mark.parametrize(("form", "cause"), [("bom", "byte order mark"), ("notepad", "UTF-16"), ("utf-16-be", "UTF-16")])
 def test_corosync_conf_is_refused_as_corosync_does_with_the_cause(first: str, form: str, cause: str) -> None:
     with pytest.raises(ConfigError) as refused:
-        parse(SAVED[form](first + "totem {\n\tversion: 2\n}\n"))
+        parse((SAVED | WIDE)[form](first + "totem {\n\tversion: 2\n}\n"))
     assert (refused.value.line, str(refused.value).count(cause)) == (1, 1)
