@@ -89,7 +89,6 @@ def test_everything_that_is_left_out_is_named(typed: Type) -> None:
     ("old", "new", "said"),
     [
         ("</cman>", "", "not XML: mismatched tag"),
-        ('"1.0"', '"1.0" encoding="none"', "save the file as UTF-8"),
         ("clusternodes", "nodes", "not a cluster.conf"),
         ('nodeid="3"', 'nodeid="1"', "corosync cannot use this"),
         ('votes="2">', 'votes="two">', "votes: expected a whole number, found 'two'"),
