@@ -120,7 +120,8 @@ def test_the_colons_of_an_address_in_vmmgr_conf_are_kept(tmp_path: Path) -> None
     ("line", "cause"),
     [
         ("x = True", "line 2, column 5"),
-        ("ip = \u201chunter2\u201d", "line 2, column 6"),
+        ("ip = \u201chunter2\u201d", "U+201C (left double quotation mark)"),
+        ("ip =\u00a01", "U+00A0 (no-break space)"),
         ('ip = "hunter2\u201d', "line 2, column 15"),
         ("device = hunter2", "line 2, column 10"),
         ('ip: "hunter2"', "Expected '=' after a key"),
