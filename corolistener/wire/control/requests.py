@@ -91,8 +91,8 @@ class PolicyArgs(Struct):
 
 def strip_reason(reason: str) -> str:
     """Return the reason for a panic or for `disarm`, which must be one line of text."""
-    is_line = reason.strip() and reason.isprintable() and len(reason) <= REASON_MOST
-    require(is_line, "reason", f"one line of at most {REASON_MOST} characters", reason)
+    if not reason.strip() or not reason.isprintable() or len(reason) > REASON_MOST:
+        raise RequestRefused("bad-request", f"reason: expected one line of at most {REASON_MOST} characters")
     return reason.strip()
 
 
