@@ -530,7 +530,7 @@ def test_a_program_gets_the_result_only_if_it_waits(scene: Scene, root: Path) ->
         assert daemon.request("vm-move", {"vm": "web", "to": 1}) == {"node": 1}
         assert daemon.request("vm-stop", {"vm": "db", "wait_ms": 0}) == {"node": 3, "done": False}
         for wrong in (-1, 10**9 + 1, "5", True):
-            with pytest.raises(RequestRefused, match="wait_ms: expected a whole number"):
+            with pytest.raises(RequestRefused, match="wait_ms: Expected `int`"):
                 daemon.request("vm-start", {"vm": "db", "wait_ms": wrong})
 
 
