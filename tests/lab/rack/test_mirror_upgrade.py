@@ -1,8 +1,13 @@
-"""A mirrored pair goes from the previous release to this package under writing guests, and then survives faults."""
+"""A mirrored pair goes from the previous release to this package under writing guests, which migrate both ways meanwhile.
 
+It then survives faults.
+"""
+
+import shlex
 import shutil
 
 import pytest
+from effects.vm.drivers.test_latch_0_8 import ADD_LATCH
 from released.trees import oldest_member
 
 from lab import packages
@@ -21,9 +26,14 @@ def upgraded(package, tmp_path_factory):
         rack.found()
         story = Story(rack)
         shutil.copy(package, rack.lab.directory / "good.deb")
-        for node in rack.nodes:
-            install(node, "good")
-            await_new_keepers(rack)
+        story.host.sh(f"virsh qemu-monitor-command web {shlex.quote(ADD_LATCH)}")  # as an interrupted migration leaves it
+        install(story.host, "good")
+        await_new_keepers(rack)
+        for target in (story.peer, story.host):
+            story.host.sh(f"corolistener vm migrate web --to {target.name}")
+            assert rack.repair() is target
+        install(story.peer, "good")
+        await_new_keepers(rack)
         story.end()
         yield rack
 

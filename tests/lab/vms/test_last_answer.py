@@ -5,7 +5,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from released.trees import oldest_member
 
+from lab.install.test_upgrade import built, switch
 from lab.stories import noted
 from lab.vm_stories import vms
 from lab.vms import last_answer
@@ -19,10 +21,15 @@ AWAIT_RUN = "timeout 20 sh -c 'until virsh domstate web | grep -q running; do sl
 
 
 @contextlib.contextmanager
-def migrating(by, before="", instead=""):
-    """The target runs the shell command `before` the last call, and the other one `instead` of its answer."""
+def migrating(by, before="", instead="", old=None):
+    """The target runs the shell command `before` the last call, and the other one `instead` of its answer.
+
+    The node with the id `old` runs the previous release.
+    """
     with vms(timers=TIMERS, fencing=FENCING, disk_faults=False, vms={"migrate_uri": f"{URI}?unsafe=1"}) as made:
         n1, n2, n3 = made.on
+        if old:
+            switch(made, made.node(old), built(oldest_member()))
         n3.popen(["python3", "-c", Path(last_answer.__file__).read_text(), before, instead], stderr=subprocess.DEVNULL)
         start(made, "web", unlocked=("file.locking=off", "") if by == "cluster" else None)
         if by == "cluster":
@@ -39,14 +46,16 @@ def assert_source_has_not_run_again(made):
     assert first.pid not in [each.pid for each in later], "the source has resumed its old memory"
 
 
-def test_the_target_of_the_cluster_waits_and_the_guest_goes_on_at_the_source():
-    with migrating("cluster", instead="sleep 3; virsh domstate web >/tmp/state") as made:
+@pytest.mark.parametrize("old", [None, 2, 3], ids=["today", "old-source", "old-target"])
+def test_the_target_of_the_cluster_waits_and_the_guest_goes_on_at_the_source(old):
+    with migrating("cluster", instead="sleep 3; virsh domstate web >/tmp/state", old=old) as made:
         n1, n2, n3 = made.on
         wait_for(lambda: noted(n1, "vm-not-moved"), "the move ends", 90)
         assert n3.path("/tmp/state").read_text().strip() == "paused"
         ends(made, [n2], boots=1)
-        assert "terminating on signal" not in n3.path("/var/log/libvirt/qemu/web.log").read_text(), "it could store metadata"
-        assert "custom-monitor" not in n2.path("/run/libvirt/qemu/web.xml").read_text(), "the guest is tainted"
+        log = n3.path("/var/log/libvirt/qemu/web.log").read_text()
+        assert old == 3 or "terminating on signal" not in log, "it could store metadata"
+        assert ("custom-monitor" in n2.path("/run/libvirt/qemu/web.xml").read_text()) is (old == 2)
 
 
 @pytest.mark.parametrize("by", ["virsh", "p2p"])
