@@ -10,7 +10,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from corolistener.answers.vms import UnprotectedRow
-from corolistener.wire.unprotected import CRASH, VMS_MOST, WITH_HOST, Dismissal, Domain, HostList, Message
+from corolistener.wire.unprotected import CRASH, RUNNING, VMS_MOST, WITH_HOST, Dismissal, Domain, HostList, Message
 
 
 class Hosts(NamedTuple):
@@ -68,7 +68,7 @@ class HostLists:
         """
         old = self._lists.get(self._me) or HostList(self._me, "", 0, ())
         before = {each.uuid: each for each in old.vms}
-        numbered = [replace(each, run=self._run_number(each, before.get(each.uuid))) for each in seen]
+        numbered = [replace(each, run=self._run_number(each, before.get(each.uuid), old.boot)) for each in seen]
         marked = [self._with_down_mark(each, before.get(each.uuid), old.boot) for each in numbered]
         marked.sort(key=lambda each: (not each.down, not each.is_active, each.name))
         new = HostList(self._me, self._boot, old.number, tuple(marked[:VMS_MOST]), len(marked[VMS_MOST:]))
@@ -78,8 +78,10 @@ class HostLists:
         self._replace_list(new)
         return new
 
-    def _run_number(self, vm: Domain, before: Domain | None) -> int:
-        if not vm.is_active or (before is not None and before.is_active):
+    def _run_number(self, vm: Domain, before: Domain | None, boot_before: str) -> int:
+        """A paused instance gets no new number, because it may be the target of a migration that fails."""
+        has_been_running = before is not None and before.state == RUNNING and boot_before == self._boot
+        if vm.state != RUNNING or has_been_running:
             return 0 if before is None else before.run
         known = (each.run for host in self._lists.values() for each in host.vms if each.uuid == vm.uuid)
         return max(known, default=0) + 1

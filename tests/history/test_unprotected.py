@@ -49,6 +49,14 @@ def test_of_two_stopped_definitions_the_one_that_has_run_last_counts():
     assert shown(n1) == shown(n2) == [(1, "off", "")]
 
 
+def test_the_target_of_a_failed_migration_has_not_run():
+    n1, n2 = pair()
+    tell(2, [n2.update_own_list([replace(RUNS, state="paused")]), n2.update_own_list([OFF])], n1, {1, 2})
+    assert shown(n2, WITHOUT_N1) == [(1, "running", "host")]
+    tell(1, [n1.update_own_list([OFF])], n2, {1, 2})
+    assert shown(n2) == [(1, "off", "")]
+
+
 def test_a_stop_while_only_the_daemon_was_away_is_no_problem():
     n1 = HostLists(1, "boot-a", pair()[0].messages())
     n1.update_own_list([OFF])
