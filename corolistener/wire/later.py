@@ -166,7 +166,7 @@ def _read_version(text: str) -> Version:
 
 
 def _read_move(text: str) -> MoveId:
-    """Earlier releases compare the texts, so any other spelling names no move."""
+    """Only the canonical spelling names a move."""
     generation, to = _parse_json_list(text)
     move = MoveId(int(generation), NodeId(int(to)))
     if json.dumps(move) != text:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from corolistener.core.model.rows import Known, Panic, Version
 
 KEY = "disarmed"
-"""The key in `Known.later`. It is also the text of `Known.weak`, for which older releases accept no timeout."""
+"""The key in `Known.later`. It is also the text of `Known.weak`."""
 _EVIDENCE = re.compile(r"disarmed by (.*), ledger (\S+)")
 ASKED, DOWN, FED, MISSING = "asked", "down", "fed", "missing"
 """The steps in a node's row: it asks to stand down; it has; it has, but its watchdog cannot be stopped; it missed `arm`."""

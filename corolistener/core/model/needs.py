@@ -2,7 +2,7 @@
 
 The node that has the VM reads the needs from the definition and reports them in `Vm.later`. So every node knows the needs of
 all VMs in the ledger. Each node reports in advance which needs it cannot meet (`Capacity.lacks`), and which set of needs it has
-examined (`Health.examined`). An older daemon may send neither, and is assumed to meet all needs.
+examined (`Health.examined`). A node that has sent neither is assumed to meet all needs.
 
 Each node also gives each definition a trial start (effects/vm/trial). It reports the failures (`Capacity.refused`), and which
 definitions it has tried (`Health.tried`).

@@ -3,8 +3,8 @@
 The ledger's definition came from that node. So a different definition on that node is newer: a user has changed it. A different
 definition on any other node is a leftover.
 
-The origin is stored in `Vm.later`, together with the definition that it is about. An older daemon can change a row's definition
-without knowing the origin. The origin is then void.
+The origin is stored in `Vm.later`, together with the definition that it is about. In a stored row with another definition, the
+origin is void.
 """
 
 from dataclasses import replace
@@ -40,7 +40,7 @@ def _with_origin(vm: Vm, origin: Origin) -> Vm:
 
 
 def is_recorded(vm: Vm) -> bool:
-    """Return whether the VM has an origin, even a void one. The rows that only older daemons have reported have no origin."""
+    """Return whether the VM has an origin, even a void one. The oldest stored rows have none."""
     return has_stored_field(vm.later, "origin")
 
 

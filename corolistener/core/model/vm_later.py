@@ -18,8 +18,7 @@ class Needs(NamedTuple):
     - `volumes`: the paths of the volumes that must be active. Only with `[vms] activation` does a VM have any.
     - `mirrors`: the mirrors of which the node must have a current copy. core/mirrors/knowledge has the answer.
     - `copied`: True while the copies of the VM's firmware variables and TPM state are current. The plain ties of these kinds
-      then do not count. They stay in the row, so that an earlier release never starts the VM elsewhere. A report of an earlier
-      release lacks `copied`, and ties the VM again.
+      then do not count. They stay in the row, and count again after a report without `copied`.
     """
 
     resources: frozenset[str] = frozenset()

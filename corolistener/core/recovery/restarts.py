@@ -41,5 +41,5 @@ def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
     if not row.live or row.node not in s.group.present:
         return False
     reported = row.vm.name in s.group.peers[row.node].inventory.migrated
-    succeeded = reported and not moves.user_job_of(row)  # an older source only guesses the result of a user's job
+    succeeded = reported and not moves.user_job_of(row)
     return succeeded or row.node not in member_reports.nodes_with_dormant_vm(s, row)

@@ -78,7 +78,7 @@ def edited_vm_reports(
 def _becomes_origin(here: Vm, row: Placed, stored: Container[Key]) -> bool:
     """Return whether this node becomes the origin of a definition, although the ledger records no instance on this node.
 
-    That is harmless if the definitions are equal. If an older daemon has recorded the VM's stop, the row has no origin. A
+    That is harmless if the definitions are equal. The oldest stored rows of stopped VMs have no origin. A
     definition that the cluster has never stored is then the user's edit.
     """
     if are_elsewhere(row.vm, row.node):

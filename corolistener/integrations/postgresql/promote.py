@@ -59,7 +59,7 @@ def _polling_time_s(verdict: Verdict) -> float:
 
 
 def _read_succession(data: Directory) -> Succession:
-    """Return what the core knows. A daemon of an earlier release names only the addresses of the members."""
+    """Return what the core knows. Another caller than the daemon may name only the addresses of the members."""
     members = tuple(Server(address=address) for address in fact_from_daemon("REPLICAS").split())
     known = (
         databases.loads(fact_from_daemon("SUCCESSION"), Succession())

@@ -50,6 +50,13 @@ def test_libvirt_keeps_its_own_checks_of_the_disks():
     assert not flags & libvirt.VIR_MIGRATE_UNSAFE
 
 
+def test_the_paused_guest_waits_for_no_spice_viewer():
+    host = Libvirt()
+    migrate(host)
+    [(parameters, _)] = host.sent
+    assert parameters[libvirt.VIR_MIGRATE_PARAM_GRAPHICS_URI].startswith("vnc:")
+
+
 def test_the_target_gets_the_generation_and_the_definition():
     host = Libvirt()
     operations.write_label(host, 4)

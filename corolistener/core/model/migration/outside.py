@@ -1,6 +1,6 @@
 """The mark in the row of a VM that has migrated out of the cluster, or may have (safety rule 55).
 
-A mark is stored as a tie of the kind LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
+A mark is stored as a tie of the kind LAST_DISKS. So the VM starts only by force.
 """
 
 from dataclasses import dataclass, replace

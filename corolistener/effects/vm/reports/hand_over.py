@@ -18,7 +18,7 @@ SLOWDOWN = 50
 
 
 def wait_for_hand_over(name: VmName) -> bool:
-    """Return True as soon as the paused instance is handed over, or False if its job ends otherwise. Blocks."""
+    """Return True as soon as the paused instance is handed over, or False when its job ends first. Blocks."""
     job = jobs.outgoing_migration(name)
     if job is None or not job.paused:
         return False
@@ -27,4 +27,4 @@ def wait_for_hand_over(name: VmName) -> bool:
         if jobs.outgoing_phase(name) == jobs.CONFIRMED and domain_log.has_migrated(name):
             return True
         time.sleep(min(LOOK_MOST_S, LOOK_S + (time.monotonic() - began) / SLOWDOWN))
-    return domain_log.has_migrated(name)
+    return False
