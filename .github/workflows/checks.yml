@@ -8,7 +8,7 @@ jobs:
   quick:
     name: Python ${{ matrix.python }}
     runs-on: ubuntu-latest
-    container: ${{ matrix.image }} # scripts/setup uses the distribution's Python
+    container: ${{ matrix.image }} # without the newest Python, scripts/setup uses the distribution's
     strategy:
       fail-fast: false
       matrix:
@@ -16,6 +16,7 @@ jobs:
           - { python: "3.11", image: "debian:12" }
           - { python: "3.12", image: "ubuntu:24.04" }
           - { python: "3.13", image: "debian:13" }
+          - { python: "3.15", image: "python:3.15" }
     steps:
       - run: apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y git python3-venv
       - uses: actions/checkout@v4

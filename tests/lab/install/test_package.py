@@ -5,7 +5,6 @@ test_install.py upgrades it on the nodes of a cluster.
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -222,6 +221,7 @@ def held(host: Host) -> list[str]:
 def test_a_new_minor_version_of_python_gets_everything_too(master: Host) -> None:
     """The host gets the Python of the next release of Debian, and the same package runs with it at once."""
     before = held(master)
+    old = master.run(["readlink", "-f", "/usr/bin/python3"]).stdout
     master.path("/root/python").mkdir()
     for package in PYTHON.glob("*.deb"):
         master.put(package, "/root/python")
@@ -230,7 +230,7 @@ def test_a_new_minor_version_of_python_gets_everything_too(master: Host) -> None
     wait_for(lambda: settled(master), "the daemon is master")
     pid = master.show(UNIT, "MainPID")["MainPID"]
     new = master.run(["readlink", "-f", "/usr/bin/python3"]).stdout
-    assert new != f"/usr/bin/python3.{sys.version_info.minor}\n"
+    assert new != old
     assert master.run(["readlink", f"/proc/{pid}/exe"]).stdout == new
     master.run(["systemctl", "start", WEB])
     wait_for(lambda: "No incident is recorded" in page(master), "the page works with the new Python")

@@ -11,6 +11,10 @@ product=/mnt/product
 [ ! -d "$product-$name" ] || product=$product-$name
 busybox mount --bind "$product" "$checkout"
 busybox mount --bind "/media$venv" "$checkout/.venv"
+if [ "$python" != /usr ]; then
+    mkdir -p "$python"
+    busybox mount --bind "/media$python" "$python"
+fi
 busybox mount --bind "/media$kernel/usr/lib/uml/modules" /lib/modules
 busybox umount -l /media
 

@@ -112,6 +112,7 @@ class Rack:
         copy_product(CHECKOUT, directory / "product")
         shutil.copy(Path(__file__).with_name("boot.sh"), directory)
         facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}
+        facts["python"] = Path(sys.base_prefix).resolve()
         facts |= {f"net{place}": network.prefix for place, network in enumerate(NETWORKS)}
         (directory / "facts").write_text("".join(f"{name}={shlex.quote(str(value))}\n" for name, value in facts.items()))
         (directory / "guest.img").write_bytes(guest.image())

@@ -7,14 +7,13 @@ scripts/setup makes Xen, the kernel and the disk of dom0 (.host/xen). A host kee
 QEMU has no network but the cable, which is a pair of unix sockets.
 """
 
-import compileall
 import contextlib
 import pickle
 import shutil
 import socket
 import struct
 import subprocess
-import sysconfig
+import sys
 import time
 import uuid
 from collections.abc import Iterator
@@ -69,7 +68,8 @@ LIBRARIES = (
     "tomlkit",
     "typing_extensions.py",
 )
-"""From .venv. dom0 has the same Python, and Debian's packages of the other libraries."""
+"""As in the Debian package. dom0 has Debian's packages of the other libraries."""
+DOM0_PYTHON = "3.11"
 
 
 def cannot() -> str:
@@ -182,12 +182,14 @@ def _counter(root: Path) -> None:
 
 def _program(root: Path) -> None:
     """Make a disk with this checkout's program and its libraries. They are compiled here, because dom0 would need minutes."""
-    site = Path(sysconfig.get_path("purelib"))
+    site = root.with_name("libraries")
+    wheels = ["--no-index", "--find-links", XEN.parent / "wheels", "--only-binary=:all:", "--python-version", DOM0_PYTHON]
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--target", site]
+    subprocess.run([*pip, *wheels, "--requirement", CHECKOUT / "constraints.txt"], check=True)
     places = [*(CHECKOUT / name for name in ("corolistener", "conf", "vmmgr_hooks")), *(site / name for name in LIBRARIES)]
-    for place in places:
-        compileall.compile_dir(place, quiet=2)
     root.mkdir(mode=0o755)
     subprocess.run(["cp", "-a", *places, root], check=True)
+    subprocess.run([f"/usr/bin/python{DOM0_PYTHON}", "-m", "compileall", "-qq", root], check=False)
     subprocess.run(["mke2fs", "-q", "-t", "ext4", "-d", root, f"{root}.disk", "200M"], check=True, capture_output=True)
 
 
