@@ -21,7 +21,7 @@ NUMBERS = {
     "aarch64": {"renameat2": 276, "memfd_create": 279, "statx": 291},
 }
 """The system calls that Linux 4.19 has, but for which glibc 2.17 has no function."""
-EVERYWHERE = {"pidfd_getfd": 438}
+EVERYWHERE = {"pidfd_open": 434, "pidfd_getfd": 438}
 """The system calls with the same number on all architectures but Alpha and MIPS."""
 REFUSED = (errno.ENOSYS, errno.EPERM)
 MFD_CLOEXEC, F_GET_SEALS = 1, 1034
@@ -159,6 +159,12 @@ class Process:
 
         This needs Linux 5.6, and has no fallback: opening /proc/PID/fd/N would give another open file, with other locks.
         """
-        if self._polled:
-            raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
-        return system_call("pidfd_getfd", self._descriptor, number, 0)
+        if not self._polled:
+            return system_call("pidfd_getfd", self._descriptor, number, 0)
+        pidfd = system_call("pidfd_open", self._pid, 0)  # the kernel may have what Python lacks
+        try:
+            if self._has_exited():  # then the pid may be another process's
+                raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
+            return system_call("pidfd_getfd", pidfd, number, 0)
+        finally:
+            os.close(pidfd)

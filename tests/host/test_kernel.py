@@ -30,7 +30,7 @@ ABSENT = re.compile(
     r"|EPOLLEXCLUSIVE|IPPROTO_MPTCP|IPV6_(DONTFRAG|\w*PATHMTU)|SO_INCOMING_CPU|TCP_NOTSENT_LOWAT)\b"
     r"|(?i:libc)\.(?!inotify_)\w+\("
 )
-"""What conda-forge's Python 3.11 for glibc 2.17 lacks, and functions that glibc 2.17 may lack."""
+"""What conda-forge's Python for glibc 2.17 lacks, and functions that glibc 2.17 may lack."""
 LINGERING = (
     "import ctypes, sys, threading; threading.Thread(target=sys.stdin.read).start(); ctypes.CDLL(None).pthread_exit(None)"
 )
@@ -57,7 +57,7 @@ def on_host(request, monkeypatch):
     filters = {"old-kernel": (errno.ENOSYS,), "container": (errno.EPERM, kernel.NUMBERS[os.uname().machine]["memfd_create"])}
     if request.param == "old-python":
         for module, name in ((os, "pidfd_open"), (os, "memfd_create"), (_signal, "pidfd_send_signal")):
-            monkeypatch.delattr(module, name)
+            monkeypatch.delattr(module, name, raising=False)
         glibc = SimpleNamespace(syscall=ctypes.CDLL(None, use_errno=True).syscall)
         monkeypatch.setattr(ctypes, "CDLL", lambda *_, **__: glibc)
 
@@ -74,7 +74,8 @@ def on_host(request, monkeypatch):
 
 
 def test_the_filter_reaches_grandchildren():
-    words = old_kernel.command("sh", "-c", '"$0" -Sc "import os; os.pidfd_open(1)"; exit', sys.executable)
+    code = "from corolistener.host import kernel; kernel.system_call('pidfd_open', 1, 0)"
+    words = old_kernel.command("sh", "-c", '"$0" -c "$1"; exit', sys.executable, code)
     assert "Function not implemented" in subprocess.run(words, capture_output=True, text=True, check=False, timeout=60).stderr
 
 
@@ -159,7 +160,7 @@ def test_an_open_file_that_cannot_be_borrowed_is_not_called_dead(on_host, tmp_pa
 def test_check_says_if_open_files_cannot_be_borrowed(on_host, request):
     found = Found(Settings(vms=Vms(uri="qemu:///system")), None, None)
     levels = [each.level for each in on_host(lambda: list(vms._check_open_file_access(found)))]
-    assert levels == ([] if request.node.callspec.id == "new" else ["warning"])
+    assert levels == ([] if request.node.callspec.id in ("new", "old-python") else ["warning"])
 
 
 def test_a_program_that_cannot_be_watched_does_not_go_on(monkeypatch):

@@ -17,12 +17,12 @@ RAISED = {"setting vms.shutdown_timeout_s default 60": "setting vms.shutdown_tim
 """Defaults that have harmed users: the released line, and that of today. Each has an upgrade step in the changelog."""
 WITHDRAWN = re.compile(
     r"^command .*: --old-protocol$"
-    r"|^log (vm-stray|node-excused|settings|config-refused|ledger-differs|message-too-long|old-protocol)( |$)"
+    r"|^log (vm-stray|node-excused|settings|config-refused|ledger-differs|message-too-long|old-protocol|vm-memory-dump)( |$)"
     r"|^log vm-failed deed=$"
     r"|^json .*((?<!mirrors\[\]\.)\bcopies\b|\bledger\.stable\b|= mirror-old-member$)"
     r"|^story (order (excuse|wish)|fault operator-excuses|condition chapter-on-the-wire)$"
 )
-"""Second names, and what had no effect. The changelog names what replaces each."""
+"""Second names, what had no effect, and what never happens any more. The changelog names what replaces each."""
 
 
 @pytest.fixture(scope="module")

@@ -106,7 +106,8 @@ def test_a_running_mirror_gets_the_handler_for_failed_disks(root):
 def test_the_handler_is_put_into_memory(root, monkeypatch, state, step):
     monkeypatch.setattr(resident, "DIRECTORY", root / "memory")
     monkeypatch.setattr(resident, "SHELL", root / "lvm")
-    monkeypatch.setattr(kernel, "system_call", lambda *_: 0)
+    real = kernel.system_call
+    monkeypatch.setattr(kernel, "system_call", lambda name, *more: real(name, *more) if name == "memfd_create" else 0)
     helper.PARAMETER.write_text("/sbin/drbdadm\n")
     run_daemon(root, state, step)
     assert resident.is_installed()
