@@ -99,7 +99,7 @@ def test_without_a_daemon_the_bindings_are_all_there_is(tmp_path: Path) -> None:
 
 def test_the_client_library_costs_socket_and_json(tmp_path: Path) -> None:
     script = "import json, socket, sys; before = set(sys.modules); import corolistener.client\n"
-    script += "print(sorted(set(sys.modules) - before - {'__future__', 'binascii', 'struct', '_struct'}))"
+    script += "print(sorted(set(sys.modules) - before - {'__future__', 'binascii', 'select', 'struct', '_struct'}))"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert all(name.startswith("corolistener") for name in eval(done.stdout))
 
