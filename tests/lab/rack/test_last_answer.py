@@ -46,6 +46,7 @@ def test_the_guest_of_a_users_migration_goes_on_at_the_target(move):
     with relaying(rack, target, hold_s=1) as await_last_answer:
         source.succeeds(virsh_migrate(target))
         await_last_answer()
+    rack.wait_for(lambda: rack.holder() is target, "the move ends on the target")
     assert (rack.repair(), rack.witness.counts.starts) == (target, starts)
 
 
