@@ -23,6 +23,7 @@ from typing import Any
 from corolistener.effects.fencing.watchdog import Taken
 from corolistener.errors import EffectError
 from lab.machine import CHECKOUT, LIMIT_S, Init, LabError, Machine, poll
+from lab.vm_watch import open_pidfd
 
 SOCKET = "/run/lab/dog"
 FOOD = b"\0"
@@ -180,7 +181,7 @@ class Watch:
 def serve(path: str, init: Init, watch: Watch) -> None:
     """Answer requests until the machine has lost its power, by itself or because the watchdog expired."""
     try:
-        power = os.pidfd_open(init.pid)
+        power = open_pidfd(init.pid)
     except ProcessLookupError:
         return
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -16,6 +16,7 @@ which the process still existed. The program talks to a QEMU through its second 
 user. It ends when its stdin does.
 """
 
+import ctypes
 import itertools
 import json
 import os
@@ -70,6 +71,14 @@ def locks_to_write(pid: int, fd: str) -> bool:
     return False
 
 
+def open_pidfd(pid):
+    """Like `os.pidfd_open`, which a Python that was built for an old glibc lacks."""
+    descriptor = ctypes.CDLL(None, use_errno=True).syscall(434, pid, 0)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
+
+
 class Qemu:
     """One QEMU process of a node, from the moment it is found to its end."""
 
@@ -79,7 +88,7 @@ class Qemu:
         self.vm = words["-name"].removeprefix("guest=").partition(",")[0]
         self.uuid = words.get("-uuid", "")
         self.monitor = words.get("-qmp", "").removeprefix("unix:").partition(",")[0]
-        self.pidfd = os.pidfd_open(pid)
+        self.pidfd = open_pidfd(pid)
         self.socket: socket.socket | None = None
         self.heard = b""
         self.asked: Fact | None = None  # when query-status was sent
