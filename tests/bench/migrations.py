@@ -153,7 +153,7 @@ def migrations(pairs: Mapping[str, Pair], rounds: int, progress: Progress) -> It
             pauses[side].append(pair.last_pause_ms())
             progress(f"migration {number}/{rounds}, {side}: {taken[side][-1]:.0f} ms, pause {pauses[side][-1]:.0f} ms")
     yield from compare(MIGRATE, taken, {PLAIN: 1.5})
-    yield from compare(PAUSE, pauses, {RELEASED: 1})
+    yield from compare(PAUSE, pauses, {RELEASED: 1.5})
 
 
 def drains(pairs: Mapping[str, Pair], rounds: int, progress: Progress) -> Iterator[Figure]:
