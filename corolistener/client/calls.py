@@ -26,9 +26,10 @@ if TYPE_CHECKING:
 
 def describe(method: Callable[..., object], call: Callable[..., object]) -> None:
     """Copy the name, docstring and signature of `call` to `method`, so that help() shows them."""
-    call.__annotations__.pop("self", None)
-    if (result := call.__annotations__["return"]).startswith("Steps["):
-        call.__annotations__["return"] = result.removeprefix("Steps[").removesuffix("]")
+    hints = {name: hint for name, hint in call.__annotations__.items() if name != "self"}
+    if hints["return"].startswith("Steps["):
+        hints["return"] = hints["return"].removeprefix("Steps[").removesuffix("]")
+    call.__annotations__ = hints  # from Python 3.14 on, help() ignores a change within the dictionary
     functools.update_wrapper(method, call)
 
 

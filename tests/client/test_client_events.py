@@ -140,4 +140,4 @@ def test_both_clients_have_the_same_documented_methods() -> None:
     assert {name for name in vars(aio.Client) if not name.startswith("_")} == methods - {"fileno", "dispatch"}
     assert all(inspect.getdoc(getattr(Client, name)) for name in methods)
     assert [name for name in methods - {"close", "request"} if name not in client.__doc__] == []
-    assert "bind(self, port: 'int') -> 'None'" in pydoc.plain(pydoc.render_doc(client))
+    assert "bind(self, port: int) -> None" in pydoc.plain(pydoc.render_doc(client)).replace("'", "")

@@ -169,11 +169,16 @@ class Scene:
         sessions.register_verbs(MirrorRequests(self.operators))
         serve_unprotected_vms(self.operators, sessions)
         sessions.handlers["revision"] = self._handle_revision
+        sessions.handlers["statistics"] = self._handle_statistics
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
 
     async def _handle_revision(self, request: object) -> dict[str, int]:
         """The real verb needs an event store. Here, anything may have changed whenever time has passed."""
         return {"revision": self.teller.w.heap.now}
+
+    async def _handle_statistics(self, request):
+        """The real verb needs an event loop's timers and libvirt."""
+        return {"loop_delay": {"bounds_ms": [], "counts": [0], "sum_ms": 0.0}, "waiting_ms": {}, "migrations": []}
 
     async def live(self) -> None:
         while True:
