@@ -7,12 +7,12 @@ Everything runs in network namespaces and is removed afterwards.
 import argparse
 import os
 import re
+import runpy
 import signal
 import sys
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
-from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from typing import Any
 
@@ -188,8 +188,7 @@ def running_version(node: Node) -> str:
 
 def kept_directory() -> Path:
     """Return the directory in which scripts/lab looks for a lab, so that it can use this one."""
-    script = SourceFileLoader("lab_script", str(CHECKOUT / "scripts/lab")).load_module()
-    directory: Path = script.directory()
+    directory: Path = runpy.run_path(str(CHECKOUT / "scripts/lab"))["directory"]()
     return directory
 
 

@@ -1,6 +1,6 @@
 """The keeper's process. It ends the service at the deadline that the daemon renews. Other threads hold the VMs.
 
-The process runs in an interpreter of its own, with few modules, so that it stays below 20 MB. It imports them all at its start,
+The process runs in an interpreter of its own, with few modules, so that it stays near 20 MB. It imports them all at its start,
 because an update may break them later.
 """
 

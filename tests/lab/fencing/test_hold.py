@@ -3,6 +3,7 @@
 import contextlib
 import re
 import signal
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,8 @@ FENCING = {"agent": None, "watchdog_timeout_ms": 6000}
 BEYOND_S = 14
 """Longer than lease + the watchdog's timeout + margin."""
 HELD = "are held: repair the daemon, do not reboot"
+KEEPER_BYTES = 20_000_000 if sys.version_info < (3, 15) else 24_000_000
+"""The interpreter of Python 3.15 is larger."""
 QUEUES_KIB = 3 * 1028
 """corosync's three queues of a connection. Their pages appear in the keeper one by one."""
 
@@ -83,7 +86,7 @@ def whole(made: Vms) -> None:
 
 def small_and_locked(pid: int) -> None:
     kib = {name: int(size) for name, size in re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text())}
-    assert (kib["RssAnon"] + kib["RssFile"] + QUEUES_KIB) * 1024 < 20_000_000, kib
+    assert (kib["RssAnon"] + kib["RssFile"] + QUEUES_KIB) * 1024 < KEEPER_BYTES, kib
     assert kib["VmLck"] >= kib["VmRSS"]
 
 

@@ -9,10 +9,10 @@ from lab.install.test_everyday import shell
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.vms.test_plain_libvirt import HELPER
 from lab.vms.test_user_migrations import FENCING, TIMERS, await_label
 from lab.waiting import stays, wait_for
 
+HELPER = "/usr/lib/libvirt/libvirt_iohelper"
 pytestmark = pytest.mark.usefixtures("machine_can")
 NOISE = ("-device", f"loader,file={SHARED}/noise,addr=0x200000,force-raw=on")
 WATCHDOG = "<watchdog model='ib700' action='dump'/></devices>"
