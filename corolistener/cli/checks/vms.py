@@ -140,7 +140,7 @@ def _check_open_file_access(found: Found) -> Iterator[Finding]:
         with kernel.Process(os.getpid()) as process, open(os.devnull, "rb") as file:
             os.close(process.copy_descriptor(file.fileno()))
     except OSError:
-        text = "a VM with a stale file open is not restarted, because that test needs Linux 5.6 and a Python built for it"
+        text = "a VM with a stale file open is not restarted, because that test needs Linux 5.6"
         yield Finding(WARNING, "vms", f"{text}: if `status` shows I/O errors of a VM, relocate the VM")
 
 
