@@ -23,6 +23,6 @@ repos:
       - id: docs
         name: links, paths and commands in the docs
         language: system
-        entry: .venv/bin/python -m pytest -q tests/test_docs.py
+        entry: .venv/bin/python -m pytest -q tests/project/test_docs.py
         always_run: true
         pass_filenames: false

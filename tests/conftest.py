@@ -1,4 +1,4 @@
-"""Makes `lab` importable from every test in any import mode, and makes every run of the suite the same.
+"""Makes every run of the suite the same.
 
 Hypothesis, random keys and the hashes of child processes (xdist's workers too) have fixed seeds, unless FRESH_SEEDS=1 is set.
 The umask, the locale, the terminal and the systemd unit of the caller do not reach the tests.
@@ -9,7 +9,6 @@ Adds `pytest --rewrite`, which writes the present output into the stories and tr
 import gc
 import os
 import secrets
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
@@ -20,9 +19,7 @@ from gate import FRESH
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-
-pytest_plugins = ["alone", "privileged", "soak.plugin"]
+pytest_plugins = ["support.alone", "support.privileged"]
 
 OF_THE_CALLER = (
     "LC_", "LANGUAGE", "COLUMNS", "LINES", "NO_COLOR",

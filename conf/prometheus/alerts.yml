@@ -1,5 +1,5 @@
 # Alert rules for Prometheus (docs/guide/monitoring.md#metrics). The name of the scrape job must begin with "corolistener".
-# Their tests are in tests/monitor/alerts_test.yml.
+# Their tests are in tests/unit/monitor/alerts_test.yml.
 #
 # Every node with a quorum reports the whole cluster, so each rule aggregates the instances away: one fault gives one alert.
 # A node without a quorum reports only its own state, so its outdated view neither raises an alert nor hides one.

@@ -54,7 +54,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 class Questions:
     """The read-only interface of `Core`. Outside the core, only the journal and the simulator use
-    `state` (tests/test_rooms.py)."""
+    `state` (tests/project/test_rooms.py)."""
 
     state: State
     broken: Broken | None

@@ -5,7 +5,7 @@ any other package reads the ledger.
 
 Membership yields its facts, and all handlers run before it continues. With a returned list, some functions would miss what a
 handler has changed, and the log would show effects before their causes. A function that yields facts does nothing unless it is
-iterated; tests/core/test_reactions.py finds such calls.
+iterated; tests/unit/core/test_reactions.py finds such calls.
 """
 
 from collections.abc import Callable

@@ -79,7 +79,7 @@ class Allowance(StrEnum):
     LOCK_TIMER = "the outage was longer than `check` states, and other nodes may wait for the image's lock"
     XAPI_OUTAGE = "in xapi mode, the outage has outlasted the watchdog, or xapi has excluded the host"
 
-    # -- A VM is down after ordinary events (tests/sequences). limits.md#when-vms-wait-for-you has the remedies.
+    # -- A VM is down after ordinary events (tests/searches/sequences). limits.md#when-vms-wait-for-you has the remedies.
 
     NO_ROOM = "no host has room"
     TOO_FEW_DAEMONS = "too few daemons work"
@@ -108,7 +108,7 @@ class Allowance(StrEnum):
     LEFT_WITH_QNETD = "the only host that a removal has left lost its daemon, and has no hold while qnetd has a vote"
     DISKLESS_SHUTDOWN = "a host was shut down whose guest reached no working copy, so it could neither shut down nor migrate"
 
-    # -- A command has a second result (tests/commands).
+    # -- A command has a second result (tests/searches/commands).
 
     HOST_LOST = "the VM has lost its host, so a pause ends, and an unmanaged VM stays off"
     HOST_GIVEN_UP = "a fault or the operator's word has given the host up"

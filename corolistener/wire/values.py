@@ -31,7 +31,7 @@ _LATER: dict[type, Callable[[Any], object]] = {Vm: later.OF_VM.decode, Placed: l
 
 @cache
 def _core_types_by_name() -> dict[str, type]:
-    """Return the core's data types by name. The names are unique (tests/wire/test_values.py)."""
+    """Return the core's data types by name. The names are unique (tests/unit/wire/test_values.py)."""
     found: dict[str, type] = {}
     for module in import_core_modules():
         for name, value in vars(module).items():

@@ -2,8 +2,8 @@
 
     cd TREE; PYTHONPATH=TREE python record_control.py DIRECTORY
 
-This script must work with every release. The daemon is the release's control server and core in its simulated cluster
-(TREE/tests/daemon/simulated.py). Each line is one step:
+The daemon is the release's control server and core in its simulated cluster
+(TREE/tests/unit/daemon/simulated.py). Each line is one step:
 
     {"story": [...]}                                      what happens to the cluster
     {"verb": ..., "args": ..., "frames": [...]}           a request, and the frames that answer it, without their id
@@ -147,7 +147,7 @@ def exchange(root: Path, verb: str, args: Step) -> Iterator[Step]:
 
 def played(steps: Iterable[Step]) -> Iterator[Step]:
     """Carry out the steps, and yield each with its result."""
-    from daemon.simulated import simulated
+    from unit.daemon.simulated import simulated
 
     with tempfile.TemporaryDirectory() as directory, simulated(f"{directory}/run", *CLUSTER, me=2) as scene:
         files(root := Path(directory))

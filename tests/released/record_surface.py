@@ -146,7 +146,7 @@ def outputs() -> Iterator[str]:
 
 
 def _json_page() -> dict[str, Any]:
-    return runpy.run_path(str(Path(__file__).parents[1] / "json_page.py"))
+    return runpy.run_path(str(Path(__file__).parents[2] / "scripts/lib/generators/json_page.py"))
 
 
 # The log

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from daemon.serving import Told, serving
-from json_page import entries
+from generators.json_page import entries
 from released.record_control import Step, files, played, shape, typed
+from unit.daemon.serving import Told, serving
 
 from corolistener.cli.common.outputs import OBJECTS
 from corolistener.client import ClientError, connect

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from sim.runs import aimed, losses
-from sim.runs.shrink import shrink
+from searches import aimed, losses
+from searches.shrink import shrink
 
 from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw_plan, play_plan
 from corolistener.sim.runs.seeds_defaults import FIRST_SEED

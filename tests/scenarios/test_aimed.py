@@ -1,8 +1,8 @@
-"""Aimed runs (tests/sim/runs/aimed.py): fixed seeds of each generator. `scripts/sim --aim` searches fresh ones."""
+"""Aimed runs (tests/searches/aimed.py): fixed seeds of each generator. `scripts/sim --aim` searches fresh ones."""
 
 import pytest
 from gate import few
-from sim.runs import aimed
+from searches import aimed
 
 from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import play_plan

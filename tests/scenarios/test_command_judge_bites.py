@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from commands import cases, judge, play
+from searches.commands import cases, judge, play
 
 from corolistener.core.operators import results
 from corolistener.core.operators.following import Done

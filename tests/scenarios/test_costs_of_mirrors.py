@@ -2,9 +2,9 @@
 
 import pytest
 from gate import few
-from sequences import events, play
-from sequences.judge import Judge
-from sequences.room import TICK_MS, Room, Timers
+from searches.sequences import events, play
+from searches.sequences.judge import Judge
+from searches.sequences.room import TICK_MS, Room, Timers
 
 from corolistener.core.mirrors import trust
 from corolistener.core.model.hold.rule import Hold

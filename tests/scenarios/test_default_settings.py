@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sim.runs import aimed
+from searches import aimed
 
 from corolistener.settings.schema import Settings
 from corolistener.sim.runs.seeds import Plan, Played, draw_plan

@@ -6,7 +6,7 @@ from dataclasses import fields
 from typing import get_args
 
 import pytest
-from commands import cases, play
+from searches.commands import cases, play
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.model.reports import Pause, VmState
@@ -104,7 +104,7 @@ def test_each_verb_of_mirrors_is_given():
 def test_each_request_is_given_with_each_of_its_flags(kind):
     requests = [make(cases.CLUSTERS["pair"]) for make in cases.REQUESTS.values()]
     given = [each for each in requests if isinstance(each, kind)]
-    assert given, "list it in tests/commands/cases.py"
+    assert given, "list it in tests/searches/commands/cases.py"
     unused = {flag.name for flag in fields(kind) if flag.type is bool and len({getattr(each, flag.name) for each in given}) < 2}
     assert unused <= {"leaving"}  # only a daemon sets that
 

@@ -4,7 +4,7 @@ import zlib
 
 import pytest
 from gate import few
-from sequences import events, play, remedies
+from searches.sequences import events, play, remedies
 
 from corolistener import __version__
 from corolistener.sim.allowances import Allowance

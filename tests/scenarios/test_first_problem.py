@@ -5,11 +5,11 @@ import re
 import traceback
 
 import pytest
-from sequences import reader
-from sequences.events import HOSTS, Event, Intent
-from sequences.judge import Judge
-from sequences.play import end, forked, settle
-from sequences.room import Room, Timers
+from searches.sequences import reader
+from searches.sequences.events import HOSTS, Event, Intent
+from searches.sequences.judge import Judge
+from searches.sequences.play import end, forked, settle
+from searches.sequences.room import Room, Timers
 
 NOTICED_S = 7
 """No node can know of a daemon that hangs before a lease is over."""

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sim.runs import aimed, losses
+from searches import aimed, losses
 
 from corolistener.core.placement import inputs
 from corolistener.core.status import failover, forecast

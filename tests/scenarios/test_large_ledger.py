@@ -2,7 +2,7 @@
 
 import pytest
 from gate import few
-from sim.runs.large import opened, opens_within, started
+from searches.large import opened, opens_within, started
 
 from corolistener.core.protocol.log_codes import Note, NoteCode
 

@@ -30,7 +30,7 @@ def tell() -> Tell:
 
 
 def test_each_allowance_is_named_by_a_checker() -> None:
-    files = [*TESTS.parent.glob("corolistener/sim/*/**/*.py"), *TESTS.glob("sequences/*.py"), *TESTS.glob("commands/*.py")]
+    files = [*TESTS.parent.glob("corolistener/sim/*/**/*.py"), *TESTS.glob("searches/*/*.py")]
     named = {name for file in files for name in re.findall(r"\bAllowance\.(\w+)", file.read_text())}
     assert named == set(Allowance.__members__)
 

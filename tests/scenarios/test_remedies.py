@@ -1,10 +1,10 @@
 """Remedies that once were wrong, and the operator's eye for a wrong one (testing.md#the-simulator)."""
 
 import pytest
-from sequences import events, remedies
-from sequences.judge import Judge
-from sequences.play import told
-from sequences.room import Room, Timers
+from searches.sequences import events, remedies
+from searches.sequences.judge import Judge
+from searches.sequences.play import told
+from searches.sequences.room import Room, Timers
 
 from corolistener.core.model import needs
 from corolistener.core.model.ties import Tie, TieCause

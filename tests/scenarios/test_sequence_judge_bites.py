@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-from sequences import events, play
-from sequences.judge import Judge
-from sequences.room import TICK_MS, Room, Timers
+from searches.sequences import events, play
+from searches.sequences.judge import Judge
+from searches.sequences.room import TICK_MS, Room, Timers
 
 from corolistener.core.fencing import alone, kinds, schedule
 from corolistener.core.fencing.evidence import ForeignHold

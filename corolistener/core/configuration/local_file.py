@@ -42,7 +42,7 @@ class Meaning(Enum):
 def classify_masters_file(
     file: ConfigId, in_force: ConfigId, files: Collection[ConfigId], withdrawn: ConfigId | None, failed: bool
 ) -> Meaning:
-    """Return the next step for the master's own `file`. tests/tables/files.txt shows all cases.
+    """Return the next step for the master's own `file`. tests/unit/tables/files.txt shows all cases.
 
     - `files`: the files of all members.
     - `withdrawn`: a withdrawn file, which must not be offered again.

@@ -278,7 +278,7 @@ class Nodes(ABC):
         self.struck: list[tuple[int, str]] = []
         """The faults that happened: (time, description)."""
         self.witness: Callable[[NodeId, Action], None] | None = None
-        """A callback that receives every action of every core before the action begins. Used by tests/sim/runs/decisions.py."""
+        """A callback that receives every action of every core before the action begins. Used by tests/searches/decisions.py."""
         self.serving: dict[NodeId, Serving] = {}  # only nodes whose settings differ from the common ones
         self.edited = False  # True after a manual edit of corosync.conf, which corosync may not have reloaded yet
         self._incarnations = 0

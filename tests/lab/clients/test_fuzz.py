@@ -1,6 +1,6 @@
 """Broken requests on every socket of a real daemon: one clear answer each, no memory growth, and decisions continue."""
 
-from fuzz.run import real
+from searches.fuzz.run import real
 
 from corolistener.client import connect
 from lab.conftest import MakeCluster

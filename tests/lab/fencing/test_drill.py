@@ -6,7 +6,7 @@ import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from cli.common.test_outputs import OUTPUTS, seen
+from unit.cli.common.test_outputs import OUTPUTS, seen
 
 from lab.agents import PASSWORD, Manner, agent
 from lab.cluster import wait_for

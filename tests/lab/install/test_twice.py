@@ -5,7 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
-from cli.test_verbs_twice import DESTRUCTIVE
+from unit.cli.test_verbs_twice import DESTRUCTIVE
 
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for

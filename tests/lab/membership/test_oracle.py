@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from coroconf.files import SEED, accepted, refused
-from coroconf.strategies import clusters, layouts, meanings, spoiled
 from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from unit.coroconf.files import SEED, accepted, refused
+from unit.coroconf.strategies import clusters, layouts, meanings, spoiled
 
 from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import read_facts

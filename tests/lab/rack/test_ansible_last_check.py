@@ -11,9 +11,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from guide.clusters import MIRRORED, SHARED, Desk, Site
-from guide.situations import DISARMED, DRAINED
-from guide.test_commands import SETTINGS
+from project.guide.clusters import MIRRORED, SHARED, Desk, Site
+from project.guide.situations import DISARMED, DRAINED
+from project.guide.test_commands import SETTINGS
 
 from corolistener.cli import main
 from lab import manual

@@ -1,8 +1,8 @@
 """The commands of the guide that need a real host but no preparation, on both clusters of the README."""
 
 import pytest
-from guide import pages
-from guide.situations import ON_BOTH_RACKS
+from project.guide import pages
+from project.guide.situations import ON_BOTH_RACKS
 
 from lab.rack.mirror_recipe import ThirdNodeRecipe
 from lab.rack.recipe import Recipe

@@ -7,8 +7,8 @@ import shlex
 import shutil
 
 import pytest
-from effects.vm.drivers.test_latch_0_8 import ADD_LATCH
 from released.trees import oldest_member
+from unit.effects.vm.drivers.test_latch_0_8 import ADD_LATCH
 
 from lab import packages
 from lab.rack.computer import RING, STORAGE

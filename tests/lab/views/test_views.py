@@ -2,7 +2,7 @@
 
     pytest -m long tests/lab/views -s -k libvirtd    # also prints every answer
 
-The troubles of mirrors need DRBD, so they are left to the simulator (tests/cli/mirror, tests/diagnosis).
+The troubles of mirrors need DRBD, so they are left to the simulator (tests/unit/cli/mirror, tests/unit/diagnosis).
 """
 
 import re

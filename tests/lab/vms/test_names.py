@@ -4,7 +4,7 @@ import html
 import os
 import random
 
-from odd_names import BLANKS, NOT_UTF8, PRINTABLE, escaped
+from support.odd_names import BLANKS, NOT_UTF8, PRINTABLE, escaped
 
 from lab.hypervisor import QEMU_UID, domain_xml
 from lab.machine import SHARED

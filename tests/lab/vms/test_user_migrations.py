@@ -6,7 +6,7 @@ import shlex
 import subprocess
 
 import pytest
-from effects.vm.drivers.test_qemu_tls import certify
+from unit.effects.vm.drivers.test_qemu_tls import certify
 
 from lab.hypervisor import domain_xml
 from lab.install.test_everyday import shell

@@ -1,4 +1,4 @@
-"""Records what a real Xen answers, for the tests of the gate (tests/effects/vm/drivers/test_xen.py). It takes some minutes.
+"""Records what a real Xen answers, for the tests of the gate (tests/unit/effects/vm/drivers/test_xen.py). It takes minutes.
 
 cd tests && ../.venv/bin/python -m lab.xen.record
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 from lab.machine import CHECKOUT
 from lab.xen import hosts
 
-RECORDED = CHECKOUT / "tests/effects/vm/drivers/xen.json"
+RECORDED = CHECKOUT / "tests/unit/effects/vm/drivers/xen.json"
 PREPARE = r"""set -e
 cat >/root/probe.py
 printf '#!/bin/sh\n[ $2 != prepare ] || [ ! -e /run/refuse ]\n' >/etc/libvirt/hooks/libxl

@@ -1,1 +1,1 @@
-"""The parts of an `Instance`. Only the module that defines a part writes its fields (tests/test_owners.py)."""
+"""The parts of an `Instance`. Only the module that defines a part writes its fields (tests/project/test_owners.py)."""

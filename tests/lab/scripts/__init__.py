@@ -1,0 +1,1 @@
+"""scripts/demo and scripts/bench on real nodes."""

@@ -1,0 +1,1 @@
+"""The tests of the repository itself: its structure, pages, shipped files and scripts."""

@@ -1,0 +1,1 @@
+"""The tests of scripts/lib/bench that need no real nodes."""

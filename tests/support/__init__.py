@@ -1,0 +1,1 @@
+"""Plugins and strategies that the tests of several folders use."""

@@ -1,5 +1,0 @@
-"""These tests run commands, so they share the fixtures of tests/cli."""
-
-from cli.conftest import daemon, patient, root, typed
-
-__all__ = ["daemon", "patient", "root", "typed"]

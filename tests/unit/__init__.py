@@ -1,0 +1,1 @@
+"""The tests of each package, in folders that mirror corolistener/. tables/ has truth tables of the core."""
