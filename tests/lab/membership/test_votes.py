@@ -12,7 +12,7 @@ from lab.machine import LIMIT_S
 from lab.stories import CALM, FENCING, QUICK, in_force, noted, nothing, put, refused, runtime_versions, settled, status
 from lab.waiting import wait_for
 
-OLD = Path(__file__).parents[2] / "cli/setup/cluster.conf"
+OLD = Path(__file__).parents[2] / "unit/cli/setup/cluster.conf"
 
 
 def column(node: Node, field: str) -> str:
