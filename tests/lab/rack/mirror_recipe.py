@@ -51,11 +51,6 @@ def fail_disk(node: Computer) -> None:
     _load(node, f"0 {SECTORS} error")
 
 
-def hang_disk(node: Computer) -> None:
-    """Let every request to the host's disk wait, until `mend_disk` or a boot."""
-    node.sh("dmsetup suspend --nolockfs --noflush disk")
-
-
 def mend_disk(node: Computer) -> None:
     _load(node, WORKING)
 
@@ -157,6 +152,12 @@ class MirrorRecipe(Recipe):
         install = f"{self.command('virt-install')} {self.scribes[name].option}"
         for command in (self.command("corolistener mirror create"), install):
             self.run(node, re.sub(r"\bweb\b(?!\.)", name, command))
+
+    def replace_package(self, package: Path) -> None:
+        """Let the machines find this package in place of the former one. Nothing is installed."""
+        (self.lab.directory / self._package.name).unlink()
+        shutil.copy(package, self.lab.directory)
+        self._package = package
 
     def reinstall(self, node: Computer) -> None:
         """Put a fresh machine in the place of a node that is off."""

@@ -5,7 +5,7 @@ import time
 from collections.abc import Collection
 
 from lab.rack.computer import Computer
-from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.mirror_recipe import VMS, MirrorRecipe
 from lab.rack.scribe import BOOTED, FAILED, WROTE
 
 LIMIT_S = 240
@@ -17,15 +17,16 @@ def _boots_of(node: Computer) -> int:
 
 
 class Story:
-    """The mirrors are whole. `web` runs on `host`, and `db` on `peer`."""
+    """The mirrors are whole. `web` runs on `host`, which is n1 as in the guide, and `db` on `peer`."""
 
     def __init__(self, rack: MirrorRecipe) -> None:
         self.rack = rack
-        self.host = rack.repair()
-        self.peer = rack.other(self.host)
-        if rack.hosts()["db"] is self.host:
-            self.host.sh(f"corolistener vm migrate db --to {self.peer.name}")
-            rack.repair()
+        self.host, self.peer = rack.pair
+        rack.repair()
+        for name, node in zip(VMS, rack.pair, strict=True):
+            if rack.hosts()[name] is not node:
+                node.sh(f"corolistener vm migrate {name} --to {node.name}")
+                rack.repair()
         rack.await_short_watchdogs()
         self._boots = {node: _boots_of(node) for node in rack.nodes}
         self.at = time.time()
@@ -39,21 +40,10 @@ class Story:
     def await_writes(self, *names: str) -> None:
         self.rack.writes(LIMIT_S, names)
 
-    def await_log(self, text: str, node: Computer) -> None:
-        journal = f"journalctl -u corolistener --since @{self.at:.3f} | grep -F ']: {text}'"
-        self.rack.wait_for(lambda: node.succeeds(journal), f"{node.name} logs {text}", LIMIT_S, 3)
-
     def copy(self, name: str, node: Computer, asked: Computer) -> dict:
         """Return what one host says about a copy; {} if its daemon does not answer."""
         copies = (copy for each in asked.ask("status").get("mirrors", []) if each["name"] == name for copy in each["copies"])
         return next((each for each in copies if each["address"].endswith(f".{node.number}")), {})
-
-    def assert_still(self, name: str, for_s: float) -> None:
-        """Watch that the guest neither boots nor writes."""
-        since = time.time()
-        time.sleep(for_s)
-        scribe = self.rack.scribes[name]
-        assert scribe.reports(WROTE, since) + scribe.reports(BOOTED, since) == []
 
     def end(self, guests: Collection[str] = (), hosts: Collection[Computer] = ()) -> None:
         """Repair the rack. No write may be lost, and only these guests and hosts may have booted, each once."""

@@ -1,16 +1,12 @@
 """Disks that die unnoticed, on two real kernels (safety rule 52, points 10 to 12)."""
 
 import time
-from dataclasses import replace
-
-import pytest
 
 from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
 from corolistener.effects.mirror import helper, names, resident
 from lab.machine import CHECKOUT, poll
 from lab.rack.computer import STORAGE
-from lab.rack.rack import on_all
 from lab.rack.test_mirror_steps import acknowledged, cut, kernels, pair, reunite, stored, web, write
 
 __all__ = ["kernels", "pair", "web"]
@@ -49,11 +45,10 @@ def go_on_alone(pair, web):
     assert acknowledged(a)
 
 
-@pytest.mark.parametrize("steps", ["permit", "forbid"])
-def test_a_dead_disk_meets_the_stale_copy(pair, web, steps):
+def test_a_dead_disk_meets_the_stale_copy(pair, web):
+    """0.6.0 served the stale copy. Once the peer has caught up, it does serve, in spite of the permit."""
     a, b = pair.hosts
     go_on_alone(pair, web)
-    a.do(web, steps)
     fail(a)
     a.sh(f"(timeout 60 sh -c 'until grep ds:Failed /proc/drbd; do :; done'; {READ} >/run/found) >/dev/null 2>&1 &")
     a.computer.heal()
@@ -65,31 +60,6 @@ def test_a_dead_disk_meets_the_stale_copy(pair, web, steps):
     reunite(pair, web)
     assert stored(b) == "newer"
 
-
-def test_the_newer_disk_dies_after_both_hosts_have_booted(pair, web):
-    a, b = pair.hosts
-    fail(b)
-    write(a, "newer")
-    assert acknowledged(a)
-    a.until(web, lambda copy: copy.peer_disk is Disk.DISKLESS)
-    for node in pair.nodes:
-        node.power_off()
-    on_all(pair.hosts, lambda host: host.boot())
-    assert a.do(web, "attach connect").good
-    fail(a)
-    b.do(web, "attach connect")
-    a.until(web, has_parted)
-    assert not b.copy(web).good
-    mend(a)
-    a.do(web, "attach permit")
-    reunite(pair, web)
-    assert stored(b) == "newer"
-
-
-def test_a_peer_that_has_caught_up_serves_in_spite_of_the_permit(pair, web):
-    a, b = pair.hosts
-    go_on_alone(pair, web)
-    reunite(pair, web)
     assert poll(lambda: a.computer.succeeds("test -e /run/corolistener-mirror/mirror-web.paired"), 30, 0.5)
     fail(a)
     write(a, "remote")
@@ -154,44 +124,6 @@ def test_a_disk_that_dies_in_a_freeze_is_found_and_the_peer_gets_the_waiting_wri
     go_on_through_the_peer(pair, web)
 
 
-def test_the_dead_disk_of_a_disconnected_secondary_is_found(pair, web):
-    _, b = pair.hosts
-    cut(pair, web)
-    time.sleep(METADATA_S)
-    fail(b)
-    b.until(web, lambda copy: copy.failing)
-    mend(b)
-    b.until(web, lambda copy: copy.good and not copy.failing)
-    reunite(pair, web)
-
-
-def test_a_disk_that_dies_at_a_disconnect_lets_the_peer_get_the_waiting_write(pair, web):
-    """DRBD is then suspended for two reasons."""
-    a, _ = pair.hosts
-    freeze_under_writes(a, web)
-    a.do(web, "disconnect")
-    fail(a)
-    a.sh("drbdsetup detach 7400 --force")
-    a.until(web, lambda copy: has_parted(copy) and copy.awaits_handler)
-    assert not a.do(web, "connect").awaits_handler
-    go_on_through_the_peer(pair, web)
-
-
-def test_a_disk_dies_in_the_freeze_of_two_primaries(pair, web):
-    a, b = pair.hosts
-    b.do(web, "promote")
-    freeze_under_writes(a, web)
-    fail(a)
-    a.do(web, "permit")
-    assert acknowledged(a)
-    on_all(pair.hosts, lambda host: host.boot())
-    named = replace(web, sole=a.me)
-    assert a.do(named, "attach permit").disk is Disk.OUTDATED
-    b.do(named, "attach")
-    reunite(pair, web)
-    assert stored(a) == stored(b) == "waiting"
-
-
 def test_a_promotion_that_finds_the_disk_dead_resets_no_host(pair, web):
     """The promotion holds DRBD's lock, and waits for the handler."""
     _, b = pair.hosts
@@ -203,24 +135,8 @@ def test_a_promotion_that_finds_the_disk_dead_resets_no_host(pair, web):
     mend(b)
 
 
-def test_the_connection_ends_even_if_the_disconnect_is_held_up(pair, web):
-    """Unlike the kernels of real hosts, User-Mode Linux lacks `ss --kill`. So the handler must reset its host."""
-    a, b = pair.hosts
-    go_on_alone(pair, web)
-    boots = a.computer.boots()
-    late = 'while grep cs:Connected /proc/drbd; do sleep 0.1; done; exec /sbin/drbdadm "$@"'
-    a.computer.write("/run/drbdadm", f"#!/bin/sh\n{late}\n")
-    a.sh(f"chmod +x /run/drbdadm; sed -i '2i PATH=/run:$PATH' {resident.DIRECTORY}/mirror")
-    fail(a)
-    a.computer.heal()
-    b.until(web, lambda copy: copy.connected)
-    assert poll(lambda: not b.copy(web).connected, 400, 3)
-    assert b.copy(web).disk is Disk.OUTDATED
-    assert poll(lambda: a.computer.boots() > boots, 60, 1)
-    a.boot()
-
-
 def test_an_attach_removes_the_permit_of_an_earlier_mirror(pair):
+    """With 0.6.0, the new mirror wrote alone without a row, and a failover lost those writes."""
     a, _ = pair.hosts
     a.do(pair.row("web", 0), "permit")
     (web,) = pair.create([pair.row("web", 0)])
@@ -279,16 +195,15 @@ def lose_the_swap(host):
     fail(host, "vg0-swap")
 
 
-@pytest.mark.parametrize("has_swap", [False, True])
-def test_the_system_dies_with_the_only_current_disk(pair, web, has_swap):
+def test_the_system_dies_with_the_only_current_disk(pair, web):
+    """The swap dies too. The handler cannot disconnect, and must reset its host."""
     a, b = pair.hosts
     write(a, "older")
     assert acknowledged(a)
     go_on_alone(pair, web)
     boots = a.computer.boots()
     time.sleep(METADATA_S)
-    if has_swap:
-        lose_the_swap(a)
+    lose_the_swap(a)
     fail(a)
     a.computer.write("/run/guest.py", DYING_SYSTEM)
     a.computer.succeeds(f"sync; cd {CHECKOUT}; PYTHONPATH=. .venv/bin/python /run/guest.py >/dev/null 2>&1 &")

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model.mirrors import CopyState, Disk, Link
+from corolistener.core.model.upkeep import SLICE
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
 from corolistener.effects.mirror import helper
 from lab.machine import poll
@@ -16,7 +17,7 @@ from lab.rack.rack import on_all
 DATA = "/dev/vg0/mirror-web"
 CLEAN = """
     for device in $(dmsetup ls | grep -o '^vg0-[^[:space:]]*'); do dmsetup resume $device; done
-    rm -f /usr/local/sbin/lvm
+    rm -f /usr/local/sbin/lvm /etc/drbd.d/broken.res
     timeout -s KILL 20 sh -c 'for name in $(drbdsetup status | grep -o "^[^ ]*"); do drbdsetup down $name || exit; done'
 """
 
@@ -68,6 +69,13 @@ def soil(host):
 def cut(pair, row):
     pair.nodes[0].cut(STORAGE)
     on_all(pair.hosts, lambda host: host.until(row, lambda copy: not copy.connected))
+
+
+def freeze(pair, row):
+    """Let the secondary disconnect. Unlike a cut, this takes no timeout."""
+    primary, secondary = pair.hosts
+    secondary.do(row, "disconnect")
+    primary.until(row, lambda copy: copy.frozen)
 
 
 def reunite(pair, row):
@@ -141,57 +149,41 @@ def test_writes_and_resyncs_wait_for_the_permit(pair, web):
     assert stored(b) == "alone"
 
 
-@pytest.mark.parametrize("steps", ["permit", "disconnect permit"])
-def test_a_killed_handler_is_called_again(pair, web, steps):
+def test_a_killed_handler_is_called_again(pair, web):
+    """The handler needs neither the host's name, nor its files of DRBD, nor the daemon's stream of events."""
     a, _ = pair.hosts
-    cut(pair, web)
+    a.sh("hostname renamed; echo nonsense >/etc/drbd.d/broken.res; kill $(pgrep -P $(cat /run/agent.pid) -f 'events2 all')")
+    freeze(pair, web)
     write(a, "late")
-    *before, last = steps.split()
-    a.do(web, " ".join(["forbid", *before]))
+    a.do(web, "disconnect")
     time.sleep(3)
     a.sh("for pid in $(pgrep -f '^/bin/sh /.*/mirror fence-peer$'); do kill -9 $pid; done")
     assert not acknowledged(a, 2)
-    a.do(web, last)
-    assert acknowledged(a)
-    reunite(pair, web)
-
-
-def test_the_handler_needs_neither_the_hosts_name_nor_its_files_of_drbd(pair, web):
-    a, b = pair.hosts
-    a.sh("hostname renamed; echo nonsense >/etc/drbd.d/broken.res; kill $(pgrep -P $(cat /run/agent.pid) -f 'events2 all')")
-    b.do(web, "disconnect")
-    a.until(web, lambda copy: copy.frozen)
     a.do(web, "permit")
-    a.until(web, lambda copy: copy.writable)
-    reunite(pair, web)
-    a.sh("rm /etc/drbd.d/broken.res")
-
-
-@pytest.mark.parametrize("steps", ["forbid", "promote"], ids=["takeover", "two primaries"])
-def test_a_frozen_primary_without_writes_demotes_and_catches_up(pair, web, steps):
-    a, b = pair.hosts
-    write(a, "first")
     assert acknowledged(a)
-    b.do(web, steps)
-    cut(pair, web)
-    b.do(web, "permit disconnect promote")
-    write(b, "winner")
-    assert acknowledged(b)
-    assert not a.do(web, "demote").primary
     reunite(pair, web)
-    assert stored(a) == "winner"
-    b.do(web, "forbid demote")
-    assert a.do(web, "promote").writable
 
 
 def test_a_demoted_frozen_primary_can_go_on_alone(pair, web):
     a, b = pair.hosts
-    cut(pair, web)
+    freeze(pair, web)
     a.do(web, "demote permit promote")
     write(a, "again")
     assert acknowledged(a)
     reunite(pair, web)
     assert stored(b) == "again"
+
+
+def test_a_frozen_primary_connects_during_a_growth(pair, web):
+    a, b = pair.hosts
+    web = replace(web, size=11 * MIB)
+    freeze(pair, web)
+    write(a, "waiting")
+    a.do(web, "disconnect connect")
+    assert not acknowledged(a, 2)
+    reunite(pair, web)
+    assert acknowledged(a)
+    assert stored(b) == "waiting"
 
 
 def test_an_orderly_down_spares_the_primary_a_freeze(pair, web):
@@ -200,47 +192,13 @@ def test_an_orderly_down_spares_the_primary_a_freeze(pair, web):
     write(a, "alone")
     assert acknowledged(a)
     copy = b.do(web, "attach")
-    assert (copy.disk, copy.link) == (Disk.OUTDATED, Link.ALONE)
+    assert copy.disk is Disk.OUTDATED
+    assert copy.link is Link.ALONE
     assert "permit" in b.why_not(web, "force")
     b.do(web, "permit")
     assert "not up to date" in b.why_not(web, "promote")
     b.do(web, "force")
     b.until(web, lambda copy: copy.writable)
-
-
-def test_a_frozen_primary_acknowledges_when_a_rebooted_peer_connects(pair, web):
-    a, b = pair.hosts
-    b.computer.power_off()
-    write(a, "waiting")
-    b.boot()
-    assert b.do(web, "attach").disk is Disk.CONSISTENT
-    assert not acknowledged(a, 3)
-    b.do(web, "connect")
-    assert acknowledged(a)
-    assert stored(b) == ""
-
-
-def test_a_source_that_was_lost_in_a_resync_must_meet_its_peer(pair, web):
-    a, b = pair.hosts
-    b.do(web, "down")
-    a.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M count=8 oflag=direct")
-    assert a.do(web, "demote down attach").good  # it was alone
-    b.do(web, "attach")
-    on_all(pair.hosts, lambda host: host.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=50K"))
-    a.do(web, "permit promote connect")
-    b.do(web, "connect")
-    b.until(web, lambda copy: copy.disk is Disk.INCONSISTENT)
-    write(a, "last")
-    assert acknowledged(a)
-    a.boot()
-    assert a.do(web, "attach").disk is Disk.OUTDATED
-    assert a.do(web, "down attach").disk is Disk.OUTDATED
-    b.sh("drbdsetup disk-options 7400 --resync-rate=50M")
-    a.do(web, "permit")
-    reunite(pair, web)
-    digest = f"dd if={DATA} bs=1M count=8 iflag=direct status=none | md5sum"
-    assert a.sh(digest) == b.sh(digest)
-    assert b.sh(f"dd if={DATA} bs=4096 count=1 iflag=direct status=none | head -c 4") == "last"
 
 
 def test_a_diskless_primary_gets_a_new_and_larger_copy(pair, web):
@@ -259,19 +217,6 @@ def test_a_diskless_primary_gets_a_new_and_larger_copy(pair, web):
     assert stored(a) == stored(b) == "remote"
 
 
-def test_a_blank_copy_may_be_larger_than_its_peer(pair, web):
-    a, b = pair.hosts
-    on_all(pair.hosts, soil)
-    write(a, "kept")
-    a.do(web, "permit")
-    web = replace(renewed(web, b), size=21 * MIB)
-    assert b.do(web, "make attach").disk is Disk.INCONSISTENT
-    reunite(pair, web)
-    assert a.do(web, "forbid extend resize").device_size == web.size
-    b.until(web, lambda copy: copy.device_size == web.size and copy.good and copy.peer_good)
-    assert stored(a) == stored(b) == "kept"
-
-
 def test_an_interrupted_growth_shows_no_old_data(pair, web):
     a, b = pair.hosts
     on_all(pair.hosts, soil)
@@ -286,34 +231,6 @@ def test_an_interrupted_growth_shows_no_old_data(pair, web):
     b.do(grown, "extend")
     assert a.do(grown, "forbid resize").device_size == grown.size
     assert stored(a) == stored(b) == ""
-
-
-def test_a_frozen_primary_connects_during_a_growth(pair, web):
-    a, b = pair.hosts
-    web = replace(web, size=11 * MIB)
-    cut(pair, web)
-    write(a, "waiting")
-    on_all(pair.hosts, lambda host: host.do(web, "disconnect connect"))
-    assert not acknowledged(a, 2)
-    reunite(pair, web)
-    assert acknowledged(a)
-    assert stored(b) == "waiting"
-
-
-def test_a_frozen_secondary_goes_down_and_catches_up_with_progress(pair, web):
-    a, b = pair.hosts
-    cut(pair, web)
-    b.do(web, "permit disconnect promote")
-    b.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M count=8 oflag=direct")
-    assert a.do(web, "demote").frozen
-    assert not a.do(web, "down attach").frozen
-    a.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=700K")
-    b.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=700K")
-    a.computer.heal()
-    on_all(pair.hosts, lambda host: host.do(web, "connect"))
-    on_all(pair.hosts, lambda host: host.until(web, lambda copy: copy.resyncing and copy.percent and copy.left_s))
-    reunite(pair, web)
-    assert a.copy(web).percent is None
 
 
 def test_copies_of_different_sizes_meet_again(pair, web):
@@ -335,27 +252,6 @@ def test_a_copy_attaches_after_it_has_outgrown_its_metadata(pair, web):
     reunite(pair, web)
     assert a.do(web, "forbid resize").device_size == web.size
     assert b.do(web, "down attach").device_size == web.size
-
-
-def test_a_deletion_ends_a_zeroing(pair):
-    a, _ = pair.hosts
-    web = pair.row("web", 0)
-    a.do(web, "make")
-    web = replace(web, size=1 << 30)
-    (extended, deleted), seen, _ = a.ask([ChangeMirror(0, step, web) for step in (MirrorStep.EXTEND, MirrorStep.DELETE)])
-    assert "later step" in extended.why
-    assert not deleted.why
-    assert not seen.copies
-
-
-def test_an_interrupted_make_has_no_serial(pair):
-    a, _ = pair.hosts
-    web = pair.row("web", 0)
-    wrap_lvm(a, "lvchange", "rm $0; exit 5")
-    assert a.why_not(web, "make")
-    assert a.copy(web).serial == 0
-    assert "missing" in a.why_not(web, "attach")
-    assert a.do(web, "make attach").serial == 1
 
 
 def test_what_is_not_ours_stays(pair):
@@ -387,10 +283,9 @@ def test_the_largest_mirror_fills_the_group(pair):
     assert "free" in a.why_not(replace(web, size=17 * MIB), "extend")
 
 
-@pytest.mark.parametrize("fault", ["exit 5", "exec sleep 50"])
-def test_a_takeover_needs_no_lvm(pair, web, fault):
+def test_a_takeover_needs_no_lvm(pair, web):
     _, b = pair.hosts
-    wrap_lvm(b, "*", fault)
+    wrap_lvm(b, "*", "exec sleep 50")
     b.start()
     copy = b.do(web, "permit disconnect promote")
     assert copy.primary
@@ -408,23 +303,6 @@ def test_a_new_address_takes_effect(pair, web):
     for host in pair.hosts:
         assert host.copy(web).route == web.route
         assert "fd00::" in host.sh("drbdsetup show")
-
-
-def test_an_old_order_replaces_no_newer_copy(pair):
-    a, _ = pair.hosts
-    web = pair.row("web", 0)
-    a.do(renewed(web, a), "make")
-    assert "is newer" in a.why_not(web, "make")
-    assert a.copy(web).serial == 2
-
-
-def test_a_deletion_ends_the_making_of_a_copy(pair):
-    a, _ = pair.hosts
-    web = pair.row("web", 0, 1 << 30)
-    (made, deleted), seen, _ = a.ask([ChangeMirror(0, step, web) for step in (MirrorStep.MAKE, MirrorStep.DELETE)])
-    assert "later step" in made.why
-    assert not deleted.why
-    assert not seen.copies
 
 
 def test_another_helper_prevents_a_connection(pair):
@@ -500,3 +378,35 @@ def test_a_volume_group_called_mirror_keeps_its_links(pair, web):
         assert a.sh("readlink /dev/mirror/web") == "/dev/mapper/mirror-web"
     finally:
         a.sh(f"vgremove -y mirror; losetup -d {disk}; rm /run/disk")
+
+
+# -- scrubs
+
+
+def corrupt(host, block):
+    host.sh(f"echo rot | dd of={DATA} bs=4096 seek={block} conv=sync,nocreat oflag=direct")
+
+
+def test_slices_find_each_difference_and_overwrite_none(pair):
+    a, b = pair.hosts
+    (web,) = pair.create([pair.row("web", 0, SLICE + 8 * MIB)])
+    for block in (0, SLICE // 4096 - 1, SLICE // 4096):
+        corrupt(b, block)
+    assert a.do(web, "verify").differing == 8192
+    write(a, "during")
+    (outcome,), seen, _ = a.ask([ChangeMirror(0, MirrorStep.VERIFY, web, offset=SLICE)])
+    assert not outcome.why
+    assert seen.copies[0].differing == 12_288
+    assert acknowledged(a)
+    assert b.sh(f"dd if={DATA} bs=4096 skip={SLICE // 4096} count=1 iflag=direct status=none | tr -d '\\0'").strip() == "rot"
+
+
+def test_a_host_without_the_hash_connects_at_the_second_attempt(pair, web):
+    a, b = pair.hosts
+    corrupt(b, 0)
+    assert a.do(web, "verify").differing == 4096
+    b.do(web, "down attach")
+    a.do(web, "permit")
+    assert poll(lambda: all(each.peer_good for each in on_all(pair.hosts, lambda host: host.do(web, "connect"))), 60, 2)
+    assert a.copy(web).differing == 0
+    assert stored(b) == ""

@@ -1,71 +1,66 @@
-"""A mirrored pair goes from the previous release to this package under writing guests, which migrate both ways meanwhile.
+"""A mirrored pair with qnetd goes from the previous release to this package, and then gets a third node.
 
-It then survives faults.
+The guests write all the time. The tests share one rack, and the last one leaves it without qnetd.
 """
 
 import shlex
-import shutil
+import time
 
 import pytest
 from released.trees import oldest_member
 from unit.effects.vm.drivers.test_latch_0_8 import ADD_LATCH
 
-from lab import packages
-from lab.rack.computer import RING, STORAGE
-from lab.rack.mirror_recipe import MirrorRecipe, fail_disk, mend_disk
-from lab.rack.mirror_story import LIMIT_S, Story
-from lab.rack.test_mirror_events import STILL_S, cut_link
+from lab import manual
+from lab.install.test_install import invitation
+from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.mirror_story import Story
+from lab.rack.scribe import BOOTED
 from lab.rack.updates import await_new_keepers, install
-
-PERMITS = "find /run/corolistener-mirror -name '*.permit'"
 
 
 @pytest.fixture(scope="module")
-def upgraded(package, tmp_path_factory):
-    with MirrorRecipe(packages.build(tmp_path_factory.mktemp("former"), oldest_member())) as rack:
+def upgraded(package, package_of):
+    """`web` migrates both ways while the hosts have different releases."""
+    with MirrorRecipe(package_of(oldest_member())) as rack:
         rack.found()
         story = Story(rack)
-        shutil.copy(package, rack.lab.directory / "good.deb")
+        rack.replace_package(package)
         story.host.sh(f"virsh qemu-monitor-command web {shlex.quote(ADD_LATCH)}")  # as an interrupted migration leaves it
-        install(story.host, "good")
+        install(story.host, package.stem)
         await_new_keepers(rack)
         for target in (story.peer, story.host):
             story.host.sh(f"corolistener vm migrate web --to {target.name}")
             assert rack.repair() is target
-        install(story.peer, "good")
+        install(story.peer, package.stem)
         await_new_keepers(rack)
         story.end()
         yield rack
 
 
-def test_the_only_current_disk_dies_under_an_idle_guest(upgraded):
+def test_a_power_loss_after_the_upgrade(upgraded):
     story = Story(upgraded)
-    cut_link(story)
-    story.host.sh("virsh suspend web")
-    fail_disk(story.host)
-    story.host.heal()
-    upgraded.wait_for(lambda: story.copy("web", story.host, story.peer).get("state") == "failed", "the copy fails", LIMIT_S)
-    story.host.sh("systemd-run virsh resume web")
-    story.await_writes("db")
-    story.assert_still("web", STILL_S)
-    assert "corolistener mirror repair web" in upgraded.run(story.peer, "corolistener status || true")
-    mend_disk(story.host)
-    for name in upgraded.scribes:
-        upgraded.run(story.peer, f"corolistener mirror repair {name}")
-    story.end()
-
-
-def test_a_mirror_gets_the_name_of_a_removed_one(upgraded):
-    story = Story(upgraded)
-    story.host.sh("corolistener mirror create mail 8M")
-    cut_link(story)
-    story.host.sh("corolistener mirror remove mail --yes")
-    upgraded.repair()
-    upgraded.add_vm("mail", story.host)
-    story = Story(upgraded)
-    assert not story.host.sh(PERMITS)
-    story.host.cut(RING, STORAGE)
-    story.await_boot("mail")
     story.host.power_off()
+    story.await_boot("web")
     story.await_writes()
-    story.end(["web", "mail"], [story.host])
+    story.end(["web"], [story.host])
+
+
+def test_a_third_node_replaces_qnetd(upgraded):
+    third = upgraded.add_third()
+    named = {node.name: node for node in upgraded.nodes}
+    began = time.time()
+    token = ""
+    for step in manual.steps("mirrors", "From qnetd to a third node"):
+        said = upgraded.run(named[step.host], upgraded.adapted(step.command), token)
+        assert manual.lacking(step.shown, said) == []
+        if step.command == "corolistener init":
+            token = invitation(said)[1].strip()
+    upgraded.qnetd.stop()
+    upgraded.writes()
+    for scribe in upgraded.scribes.values():
+        assert scribe.lost(began) == 0
+        assert scribe.reports(BOOTED, began) == []
+
+    assert not third.succeeds("command -v virsh || command -v lvm || command -v drbdadm")
+    assert [each["watchdog_ms"] for each in upgraded.ask("status")["nodes"] if each["name"] == third.name] == [0]
+    third.sh("corolistener check; corolistener mirror list")

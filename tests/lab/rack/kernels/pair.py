@@ -240,6 +240,17 @@ class KernelPair(BarePair):
         """Return the lines in which a kernel has reported a bug of its own."""
         return [line for node in self.nodes for line in CRASH.findall(node.console())]
 
+    @contextlib.contextmanager
+    def printing_drbd_logs(self):
+        """If the block fails, print what DRBD has logged during it."""
+        before = [len(node.console()) for node in self.nodes]
+        try:
+            yield
+        except Exception:
+            for node, length in zip(self.nodes, before, strict=True):
+                print(f"--- {node.name}", *(line for line in node.console()[length:].splitlines() if "drbd" in line), sep="\n")
+            raise
+
     def _lines(self):
         return [line for kernel in self.kernels.values() for line in kernel.lines if line.open]
 

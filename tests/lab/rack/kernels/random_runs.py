@@ -1,4 +1,8 @@
-"""Random faults and commands for a mirrored pair. The seed fixes them and their times, but not how DRBD's races end."""
+"""Random faults and commands for a mirrored pair. The seed fixes them and their times, but not how DRBD's races end.
+
+The guests judge by what they have written and read. They excuse only the writes that an operator's `discard` or `repair`
+gives up.
+"""
 
 from random import Random
 
@@ -8,6 +12,7 @@ from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.checkers.vms.mirrors import why_unsettled
 from corolistener.sim.faults.mirrors import repair_copies_as_operator
 from lab.rack.kernels.pair import OFFSETS
+from lab.rack.kernels.teller import RealTeller
 
 PAIR = "nodes 2 device=1 lease_ms=7130 no-cloud keep"
 """The lease is that of the README's recipe."""
@@ -33,6 +38,21 @@ ENDS = 0.25
 """The share of the events that end a fault."""
 AT_HOME = 0.7
 """The share of the events that hit the host of the VM."""
+
+
+def play_seed(pair, seed):
+    """Raise Violated if a guest misses a write, and AssertionError if a guest stays stuck or a kernel crashes."""
+    teller = RealTeller(pair, patient=False)
+    crashes = pair.crashes()
+    run = Run(teller, seed)
+    run.play()
+    guests = list(teller.vm_world.mirrors.real_guests.values())
+    reads = [each.reads for each in guests]
+    run.say("advance 5s")
+    assert len(guests) == len(run.names), "a mirror has no guest"
+    assert all(each.reads > before for each, before in zip(guests, reads, strict=True)), "a guest is stuck"
+    assert pair.crashes() == crashes, f"a kernel has crashed: {pair.crashes()[len(crashes) :]}"
+    print("acknowledged writes:", sum(each.acknowledged.bit_count() for each in teller.vm_world.mirrors.resources.values()))
 
 
 class Run:

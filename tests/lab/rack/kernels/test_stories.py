@@ -1,57 +1,32 @@
-"""The simulator's stories about mirrors on real DRBD. A difference is a fault of sim/drbd or of the product.
-
-States and data are compared at each `mirrors` and at the end, except the data of a resync's target. A state may come ten
-seconds late.
-"""
+"""One story on real DRBD for each assumption of the simulator. `scripts/drbd-search --stories` plays the others."""
 
 import pytest
-from gate import TESTS
 
-from corolistener.sim.runs import script
-from lab.rack.kernels.teller import RealTeller
+from lab.rack.kernels.pair import KernelPair
+from lab.rack.kernels.stories import play_story
 
-ONLY_SIMULATED = {
-    "successor": "it needs a third kernel",
-    "grow-without-room": "test_mirror_dead_host plays it with a real volume group",
-    "cut-at-end-of-resync": "it cuts the link between two packets",
-    "link-drops-large-frames": "its pauses begin when DRBD gives up, and that varies",
-    "link-stalls-without-a-resync": "likewise",
+ASSUMPTIONS = {
+    "link-cut-then-host-dies": "A stale secondary calls itself UpToDate, and the copy that wrote alone wins their meeting.",
+    "both-lose-power": "A copy that has crashed while connected is only Consistent, and a meeting finds the newer one.",
+    "quick-reboot": "A frozen primary stays frozen until it gets the permit, or meets its peer.",
+    "late-write": "After a forced disconnect, no write of the old primary reaches the new one.",
+    "resync-source-dies": "The target of a broken resync stays Inconsistent, and the crashed source goes on feeding it.",
+    "disk-dies-after-both-booted": "A disk that fails at a meeting calls the handler before DRBD serves the stale peer.",
+    "name-used-again": "A primary without a permit of its own freezes. 0.6.0 lost writes here.",
+    "grow-alone": "A disconnected primary can grow, keeps that size through a boot, and passes it on.",
+    "recovery": "A stale copy can be forced, and the newer one keeps its data until it is made blank.",
+    "create-degraded": "A copy that was forced alone feeds a blank peer completely.",
 }
-STORIES = [path for path in sorted(TESTS.glob("scenarios/mirrors/*.txt")) if path.stem not in ONLY_SIMULATED]
-LOOKS = 100
-"""DRBD draws its timers, so a state may come ten seconds later than in the simulator."""
-NOTICE_MS = 2000
-"""The daemons must have seen a late state before the story's next command."""
 
 
-def shown(teller):
-    """During a resync, the target's data is undefined: the few real blocks are soon overwritten."""
-    teller.extra = []
-    teller.do_mirrors()
-    return [each.replace("inconsistent connected lacks-writes", "inconsistent connected") for each in teller.extra]
+@pytest.fixture(scope="module")
+def kernel_pair():
+    with KernelPair() as made:
+        yield made
 
 
-def compare(real, simulated):
-    expected = shown(simulated)
-    first = shown(real)
-    if first == expected:
-        return
-    for _ in range(LOOKS):
-        real.w.pass_time(100)
-        if shown(real) == expected:
-            real.w.pass_time(NOTICE_MS)
-            return
-    assert shown(real) == expected, f"at first: {first}"
-
-
-@pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
-def test_the_copies_are_as_in_the_simulator(pair, path):
-    simulated = script.Teller()
-    real = RealTeller(pair, patient=True)
-    for block in script.parse(path.read_text()).blocks:
-        for command in block.commands:
-            simulated.play([command])
-            print(f"> {command}", *real.play([command]), sep="\n")
-            if command == "mirrors":
-                compare(real, simulated)
-    compare(real, simulated)
+@pytest.mark.parametrize("name", ASSUMPTIONS)
+def test_the_copies_are_as_in_the_simulator(kernel_pair, name):
+    print("DRBD must do this:", ASSUMPTIONS[name])
+    with kernel_pair.printing_drbd_logs():
+        play_story(kernel_pair, name)
