@@ -137,12 +137,12 @@ class Rack:
         assert self._witness is not None
         return self._witness
 
-    def found(self) -> None:
-        """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
+    def found(self, **values: object) -> None:
+        """Make the cluster as install.md says, with the watchdog as its proof and these settings. Return when the VM writes."""
         first, *others = self.nodes
         # `init` starts from this example.
         settings = self.lab.directory / "product/conf/corolistener.toml"
-        settings.write_text(with_values(settings.read_text(), **SETTINGS, **self.storage.settings))
+        settings.write_text(with_values(settings.read_text(), **SETTINGS, **self.storage.settings, **values))
         said = first.sh(
             f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
             f"--vms qemu:///system {self.storage.init}"
@@ -174,7 +174,13 @@ class Rack:
         running = [names[vm["node"]] for vm in answer.get("vms", []) if vm["state"] == "running"]
         return next((node for node in self.nodes if node.name in running), None)
 
-    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 2) -> T:
+    def running_vms(self) -> dict[str, str]:
+        """Return the name of the node on which each VM runs."""
+        answer = self.ask("vms")
+        names = {node["id"]: node["name"] for node in answer.get("nodes", [])}
+        return {vm["name"]: names[vm["node"]] for vm in answer.get("vms", []) if vm["state"] == "running"}
+
+    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 1) -> T:
         """Return the first truthy value of `condition`. Raise AssertionError with the nodes' logs after `limit_s` s."""
         if value := poll(condition, limit_s, every_s):
             return value

@@ -6,12 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from released import trees
-
 from lab import manual
 from lab.install.test_install import invitation
 from lab.rack.computer import Computer
-from lab.rack.rack import INSTALL, Rack, copy_product, on_all
+from lab.rack.rack import INSTALL, Rack, on_all
 from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
 
@@ -60,10 +58,15 @@ class Recipe(Rack):
         self.storage.start()
         self.storage.export([node.address() for node in self.nodes], self._export)
         on_all(self.nodes, self._install)
+        self.storage.await_end_of_grace()
 
-    def _install(self, node: Computer) -> None:
+    def prepare_host(self, node: Computer) -> None:
+        """Wait for the first boot of a host, and give it what the page expects before its first command."""
         node.await_up()
         node.sh(f"cp /mnt/web.qcow2 /root; systemctl enable --now libvirtd libvirt-guests; {self.storage.tuning}")
+
+    def _install(self, node: Computer) -> None:
+        self.prepare_host(node)
         if self._package:
             node.sh("cp /mnt/*.deb /root")
             self.typed(node, "apt-get install", "y")
@@ -128,34 +131,27 @@ class Recipe(Rack):
         """
         return [line for node in self.nodes for line in node.sh(script).splitlines()]
 
-    def shrink_vm(self) -> None:
-        """Let the VM migrate: User-Mode Linux needs a mapping for each page that is read, and a process may have 65530."""
-        holder = self.settle()
-        starts = self.witness.counts.starts
-        holder.sh("corolistener vm stop web --force && virsh setmaxmem web 32M --config && corolistener vm start web")
-        self.wait_for(lambda: self.witness.counts.starts > starts, "the guest boots again")
+    def move_vm_to(self, node: Computer) -> None:
+        """Migrate the VM to this host, unless it runs there."""
+        if self.settle() is not node:
+            node.sh(f"corolistener vm migrate web --to {node.name}")
+            self.settle()
+
+    def remove_other_vms(self) -> None:
+        """Delete all VMs but `web`, and their files on the share."""
+        for node in self.nodes:
+            node.sh("""
+                for vm in $(virsh list --all --name | grep -vx web); do
+                    virsh destroy $vm || true
+                    virsh undefine $vm || true
+                done
+            """)
+        self.wait_for(lambda: [vm["name"] for vm in self.ask("vms").get("vms", [])] == ["web"], "the cluster forgets the VMs")
+        self.nodes[0].sh(f"cd {SHARE}; ls | grep -vx web.qcow2 | xargs rm -rf")
 
 
-class NolockRecipe(Recipe):
-    """The same cluster on NFSv3 without locks, so that only the cluster keeps a VM from running twice. No host can isolate."""
-
-    def __init__(self, package: Path) -> None:
-        super().__init__(package)
-        self.short_watchdog_ms = 30_000
+class SmallRecipe(Recipe):
+    """Its VM can migrate: User-Mode Linux needs a mapping for each page that is read, and a process may have 65530."""
 
     def command(self, beginning: str) -> str:
-        return super().command(beginning).replace("vers=4.1", "vers=3,nolock")
-
-    def form(self) -> None:
-        example = "/usr/share/corolistener/conf/corolistener.toml"  # `init` starts from it
-        for node in self.nodes:
-            node.sh(f"sed -i 's/^#watchdog_timeout_ms = .*/watchdog_timeout_ms = {self.short_watchdog_ms}/' {example}")
-        super().form()
-
-
-class MixedRecipe(Recipe):
-    """The checkout makes the cluster, and a host with the previous protocol level joins it."""
-
-    def _boot(self) -> None:
-        copy_product(trees.tree(trees.oldest_member()), self.lab.directory / "product-n2")
-        super()._boot()
+        return super().command(beginning).replace("--memory 1024", "--memory 32")

@@ -18,7 +18,7 @@ from typing import ClassVar
 from lab.cluster import Cluster
 from lab.guest import COUNTS, SECTOR
 from lab.host import Host
-from lab.machine import CHECKOUT, SHARED, Machine
+from lab.machine import SHARED, Machine
 from lab.rack.computer import LIMIT_S, RING, STORAGE, Computer
 from lab.rack.witness import sector_of
 
@@ -97,6 +97,9 @@ class Nfs(Served):
         clients = " ".join(f"{each}({options})" for each in hosts)
         self.server.sh(f"echo '/srv/vms {clients}' >/etc/exports; exportfs -ra; sync")
 
+    def await_end_of_grace(self) -> None:
+        """Wait until the server grants new locks. The kernel's server does so at once, because it has had no client."""
+
 
 class SecondNas(Served):
     """Another NFS server with an empty share, on the ring's network."""
@@ -115,39 +118,14 @@ class Ganesha(Nfs):
     """With Debian 12's ganesha, the newest kernels get "Remote I/O error" when they open a directory."""
 
     def export(self, hosts: list[str], options: str) -> None:
-        """Begin to serve, and wait for the end of the grace period."""
+        """Begin to serve these addresses."""
         clients = f"CLIENT {{ Clients = {', '.join(hosts)}; Access_Type = RW; Squash = {options.rpartition(',')[2]}; }}"
         export = f"EXPORT {{ Export_Id = 1; Path = /srv/vms; Pseudo = /srv/vms; {clients} FSAL {{ Name = VFS; }} }}"
         self.server.write("/etc/ganesha/ganesha.conf", f"NFS_CORE_PARAM {{ Protocols = 4; Enable_NLM = false; }}\n{export}\n")
-        self.server.sh("""
-            systemctl enable --now nfs-ganesha
-            timeout 200 sh -c 'until grep -qs "NOT IN GRACE" /var/log/ganesha/ganesha.log; do sleep 1; done'
-            sync
-        """)
+        self.server.sh("systemctl enable --now nfs-ganesha; sync")
 
-
-class ReleasingNfs(Nfs):
-    """NFSv4 whose server ends the locks of a lost node when the storage hook asks for that."""
-
-    serve = f"""{Nfs.serve}
-        cp {CHECKOUT}/vmmgr_hooks/storage /usr/local/sbin/corolistener-storage
-        ssh-keygen -q -t ed25519 -N '' -f /root/key
-        mkdir -p /root/.ssh
-        only='restrict,command="/usr/local/sbin/corolistener-storage expire"'
-        echo "$only $(cat /root/key.pub)" >/root/.ssh/authorized_keys
-        systemctl enable --now ssh
-        sync
-    """
-    settings: ClassVar = {"release_locks": True}
-
-    def start(self) -> None:
-        """Set the server up. All nodes get the same key."""
-        super().start()
-        self.attach += f"""
-            mkdir -p /root/.ssh
-            (umask 077; echo '{self.server.sh("cat /root/key")}' >/root/.ssh/id_ed25519)
-            ssh-keyscan -t ed25519 {ADDRESS} >/root/.ssh/known_hosts
-        """
+    def await_end_of_grace(self) -> None:
+        self.server.sh("""timeout 200 sh -c 'until grep -qs "NOT IN GRACE" /var/log/ganesha/ganesha.log; do sleep 1; done'""")
 
 
 class Iscsi(Served):
@@ -293,7 +271,6 @@ class Ceph:
 Storage = Nfs | Iscsi | Ceph
 KINDS: dict[str, Callable[[Cluster], Storage]] = {
     "nfs4": lambda lab: Nfs(lab, "vers=4.2,hard"),
-    "released": lambda lab: ReleasingNfs(lab, "vers=4.2,hard"),
     "nfs3": lambda lab: Nfs(lab, "vers=3,hard"),
     "nolock": lambda lab: Nfs(lab, "vers=3,hard,nolock"),
     "iscsi": Iscsi,

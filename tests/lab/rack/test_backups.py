@@ -1,63 +1,38 @@
-"""Plays docs/guide/backups.md on the README's mirrored cluster, with a share added. The page's `web` is `www` here."""
+"""Plays docs/guide/backups.md on the README's cluster. The page's `web` is `www` here. test_snapshots.py plays the mirrors."""
+
+import re
 
 from lab import manual
-from lab.rack.mirror_recipe import ThirdNodeRecipe
 from lab.rack.recipe import SHARE
 from lab.typist import Typist
 
 WORDS = {"web": "www", "20G": "16M", "30G": "24M", "vm stop": "vm stop --force"}
-NIGHTLY = "Back up every night"
+HEADINGS = ("Reach a VM from any node", "Back up every night", "Restore", "Grow a disk", "Clone")
 
 
 def script(name):
     return (manual.TOP / "docs/examples" / name).read_text(encoding="utf-8")
 
 
-def prepare(rack):
-    rack.add_share("vers=3,nolock")
-    for node in rack.pair:
-        node.sh(f"mkdir -p {SHARE}/backup /srv/backup /etc/cron.d; mount --bind {SHARE}/backup /srv/backup")
-    install = rack.command("virt-install").replace("/dev/mirror/web", f"{SHARE}/www.qcow2").replace("web", "www")
-    rack.nodes[0].sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {install}")
-    rack.wait_for(lambda: "www" in rack.hosts(), "the VM is managed")
+def steps(on_mirror):
+    """Return the commands about the VM on a mirror, or all others."""
+    found = [step for heading in HEADINGS for step in manual.steps("backups", heading)]
+    return [step for step in found if bool(re.search(r"\b(db2?|crm)\b", step.command)) == on_mirror]
 
 
-def back_up(rack, typist):
-    typist.play("backups", "Reach a VM from any node")
-    for node in rack.pair:
-        typist.play("backups", NIGHTLY, on=node)
-
-
-def restore_grow_and_clone(rack, typist):
-    n1, n2 = rack.pair
-    for step in manual.steps("backups", "Restore"):
-        if step.host == "n2" and step.command.startswith("virt-xml"):
-            typist.type("corolistener vm stop db")
-        typist.type(step)
-    typist.type("corolistener vm start db")
-    for heading in ("Grow a disk", "Clone"):
-        typist.play("backups", heading)
-    rack.wait_for(lambda: {"shop", "crm"} <= rack.hosts().keys(), "the clones are managed")
-    n1.sh(f"qemu-img dd -U if={SHARE}/shop.qcow2 of=/tmp/first count=1; cmp -n 512 /tmp/first /mnt/scribe.img")
-    n2.sh("cmp -n 512 /dev/mirror/crm /mnt/scribe.img")
+def test_the_page(recipe):
+    n1 = recipe.nodes[0]
+    n1.sh("mkdir -p /srv/backup /etc/cron.d; mount --bind /srv/backup /srv/backup")
+    n1.sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {recipe.command('virt-install').replace('web', 'www')}")
+    recipe.wait_for(lambda: "www" in recipe.running_vms(), "the VM is managed")
+    with Typist(recipe.nodes, WORDS) as typist:
+        for step in steps(on_mirror=False):
+            typist.type(step)
+    recipe.wait_for(lambda: "shop" in recipe.running_vms(), "the clone is managed")
+    n1.sh(f"qemu-img dd -U if={SHARE}/shop.qcow2 of=/tmp/first count=1; cmp -n 512 /tmp/first /mnt/guest.img")
     assert str(24 << 20) in n1.sh("virsh domblkinfo shop vda | grep Capacity")
 
-
-def fail_over(rack):
-    """The job's host dies, and has left half a backup."""
-    n1, n2 = rack.pair
-    n1.sh("for each in /srv/backup/w*/*; do mv $each $each.unfinished; done; sync")
-    n1.power_off()
-    rack.wait_for(lambda: not n2.succeeds("corolistener vm uri www"), "the URI is refused", every_s=0.5)
-    rack.wait_for(lambda: set(rack.hosts(n1).values()) == {n2} and {"www", "web"} <= rack.hosts(n1).keys(), "the VMs fail over")
-    n2.sh("backup-vms /srv/backup")
-    assert n2.sh("ls /srv/backup/www") == n2.sh("ls /srv/backup/web") == n2.sh("date +%F")
-
-
-def test_the_page(package):
-    with ThirdNodeRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
-        rack.found()
-        prepare(rack)
-        back_up(rack, typist)
-        restore_grow_and_clone(rack, typist)
-        fail_over(rack)
+    n1.sh("for each in /srv/backup/www/*; do mv $each $each.unfinished; done; backup-vms /srv/backup")
+    assert n1.sh("ls /srv/backup/www") == n1.sh("date +%F"), "the next run repeats an interrupted backup"
+    n1.sh("rm /etc/cron.d/backup-vms; umount /srv/backup")
+    recipe.remove_other_vms()

@@ -1,68 +1,59 @@
-"""Who may open the images on real NFS: with a squashed root, and after the end of an outdated instance."""
+"""libvirt gives an image to root when an instance ends. On real NFS, the writes of the guest that runs elsewhere would fail."""
 
-from lab.machine import CHECKOUT, SHARED
-from lab.rack.computer import RING
-from lab.rack.rack import Rack
-from lab.rack.recipe import SHARE, Recipe
-from lab.rack.test_recipe import failed_writes
+from lab.rack.nfs_story import Before
+from lab.rack.recipe import SHARE
 
-BYTES_READ = f"awk '/mounted on/ {{ ours = $5 == \"{SHARE}\" }} ours && /bytes:/ {{ print $4 }}' /proc/self/mountstats"
+IMAGE = f"{SHARE}/web.qcow2"
+HOOKS = "/etc/libvirt/hooks/qemu.d"
 
 
-def test_a_share_that_squashes_root():
-    with Recipe(export="rw,sync,root_squash") as rack:
-        n1, n2 = rack.nodes
-        server = rack.storage.server
-        server.sh(f"chmod 700 {SHARE}")
-        n1.sh(f"umount {SHARE}; mount {SHARE}")
-        assert "cannot enter it" in n1.sh(f"! {rack.command('corolistener init')} --dry-run")
-        server.sh(f"install -m 600 /mnt/web.qcow2 {SHARE}; chmod 755 {SHARE}; chown -R libvirt-qemu: {SHARE}; sync")
-        n1.sh(f"umount {SHARE}; mount {SHARE}")
-
-        n1.sh(f"python3 -I {CHECKOUT}/corolistener/host/storage_probe.py {SHARE}/web.qcow2")
-        assert int(n1.sh(BYTES_READ)) > 0, "the flush has opened the image"
-
-        rack.form()
-        assert server.sh(f"stat -c %U {SHARE}/.corolistener/heartbeat-*") == "libvirt-qemu"
-        rack.start_vm()
-        rack.shrink_vm()
-        n1.sh("corolistener vm migrate web")
-        assert rack.settle() is n2
-        n2.power_off()
-        rack.wait_for(lambda: rack.witness.counts.starts == 3, "the guest boots again")
-        rack.witness.assert_no_step_back()
+def failed_writes(node):
+    said = node.sh("""virsh qemu-monitor-command web --pretty '{"execute": "query-blockstats"}' | grep failed_wr_operations""")
+    return sum(int(line.split()[1].strip(",")) for line in said.splitlines())
 
 
-def test_an_outdated_instance_ends_while_its_successor_writes():
-    """Without locks and a heartbeat file, a node that is cut off keeps its suspended instance until it returns."""
-    with Rack("nolock") as rack:
-        rack.storage.init += " --disk none"
-        rack.found()
-        old = rack.settle()
-        old.cut(RING)
-        rack.wait_for(lambda: rack.witness.counts.starts == 2, "the guest boots again")
-        assert old.sh("virsh domstate web") == "paused"
-        new = rack.repair()
-        rack.wait_for(lambda: not old.sh("virsh list --name"), "the outdated instance has ended")
-        rack.writes()
-        assert (failed_writes(new), old.sh(f"stat -c %U {SHARED}/web.img")) == (0, "libvirt-qemu")
-        rack.witness.assert_no_step_back()
+def test_no_instance_that_ends_elsewhere_takes_the_image(recipe):
+    before = Before(recipe)
+    holder = before.holder
+    (other,) = before.others
+    failed = failed_writes(holder)
+    other.write("/root/web.xml", holder.sh("virsh dumpxml --inactive web"))
+    assert "belongs on" in other.sh("virsh create /root/web.xml", check=False)
+
+    other.write(f"{HOOKS}/fails", '#!/bin/sh\n[ "$2" != started ]\n')
+    other.sh(f"chmod +x {HOOKS}/fails")
+    assert "Hook script execution failed" in holder.sh("corolistener vm migrate web", check=False)
+    other.sh(f"rm {HOOKS}/fails")
+
+    # A start that passes the hook gets the image's owner set, fails on its lock, and ends like an outdated instance.
+    other.sh(f"""cp {HOOKS}/corolistener /root/hook; sed -i '2i [ "$2" != prepare ] || exit 0' {HOOKS}/corolistener""")
+    assert "lock" in other.sh("virsh create /root/web.xml", check=False)
+    recipe.writes()
+    assert failed_writes(holder) == failed
+    assert before.new_starts() == 0
+
+    other.sh(f"sed -i '2i exit 0' {HOOKS}/corolistener")
+    assert "lock" in other.sh("virsh create /root/web.xml", check=False)
+    recipe.wait_for(lambda: failed_writes(holder) > failed, "without the hook, the guest's writes fail", 60, 0.1)
+    other.sh(f"chown libvirt-qemu: {IMAGE}; cp /root/hook {HOOKS}/corolistener")
 
 
-def test_a_second_vm_with_the_same_image(package):
-    with Recipe(package) as rack:
-        rack.found()
-        n1, n2 = rack.nodes
-        disk = f"--disk {SHARE}/web.qcow2,"
-        second = rack.command("virt-install").replace("--name web --memory 1024", "--name twin --memory 64 --check all=off")
-        n2.sh(f"ln -s {SHARE} /srv/link")
-        assert "lock" in n2.sh(f"! {second.replace(disk, '--disk /srv/link/web.qcow2,')} 2>&1")
-        rack.writes()
-        assert failed_writes(n1) == 0
+def test_a_second_vm_with_the_same_image(recipe):
+    before = Before(recipe)
+    holder = before.holder
+    (other,) = before.others
+    failed = failed_writes(holder)
+    disk = f"--disk {IMAGE},"
+    second = recipe.command("virt-install").replace("--name web", "--name twin --check all=off")
+    other.sh(f"ln -sfT {SHARE} /srv/link")
+    assert "lock" in other.sh(f"! {second.replace(disk, '--disk /srv/link/web.qcow2,')} 2>&1")
+    recipe.writes()
+    assert failed_writes(holder) == failed
 
-        n2.sh(second.replace(disk, f"--disk {SHARE}/twin.qcow2,size=0.01,"))
-        assert "lock" in n2.sh(f"! virsh attach-disk twin {SHARE}/web.qcow2 vdb --subdriver qcow2 2>&1")
-        rack.wait_for(lambda: n1.succeeds("journalctl -u corolistener | grep vm-image-given-back"), "the image is given back")
-        failed = failed_writes(n1)
-        rack.writes()
-        assert failed_writes(n1) == failed
+    other.sh(second.replace(disk, f"--disk {SHARE}/twin.qcow2,size=0.01,"))
+    assert "lock" in other.sh(f"! virsh attach-disk twin {IMAGE} vdb --subdriver qcow2 2>&1")
+    before.await_log("vm-image-given-back", holder)
+    failed = failed_writes(holder)
+    recipe.writes()
+    assert failed_writes(holder) == failed
+    recipe.remove_other_vms()

@@ -5,6 +5,7 @@ import re
 from lab import manual
 from lab.manual import Step
 from lab.rack.computer import LIMIT_S, RING
+from lab.rack.nfs_story import Before
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.storages import SecondNas
 from lab.rack.witness import Witness
@@ -44,45 +45,38 @@ def move(rack: Recipe, typist: Typist, new: SecondNas) -> None:
         witness.stop()
 
 
-def test_the_move_loses_no_write_and_resets_no_host() -> None:
-    with Recipe() as rack:
-        new = SecondNas(rack.lab)
-        rack.found()
-        new.start()
-        rack.await_short_watchdogs()
-        example = re.search(r"heartbeat-\w{8}", manual.section("storage", "Move to a new NAS"))[0]
-        words = {
-            "192.0.2.10": rack.storage.server.address(),
-            "192.0.2.11": new.server.address(),
-            example: rack.nodes[0].sh(f"ls {SHARE}/.corolistener"),
-        }
-        with Typist(rack.nodes, words) as typist:
-            *_, check = manual.steps("storage", "NFS")
-            plan, *_ = manual.steps("storage", "The time of a failover")
-            play(typist, [check, plan])
-            move(rack, typist, new)
+def change_address(rack: Recipe, address: str) -> None:
+    before = Before(rack)
+    nas = rack.storage.server
+    stop, edit, start = manual.commands("storage", "Give the NAS a new address")
+    with Typist(rack.nodes, {"192.0.2.10": nas.address(), "192.0.2.11": address}) as typist:
+        for node in reversed(rack.nodes):
+            typist.type(stop, on=node)
+            typist.type(edit, on=node)
+        nas.sh(f"ip address del {nas.address()}/24 dev vmbr0; ip address add {address}/24 dev vmbr0")
+        for node in rack.nodes:
+            typist.type(start, on=node)
+    before.await_boot_of_guest()
+    rack.await_short_watchdogs()
+    assert before.new_starts() == 1
+    assert before.reset() == []
 
 
-def test_the_nas_gets_a_new_address() -> None:
-    with Recipe() as rack:
-        rack.found()
-        rack.await_short_watchdogs()
-        nas = rack.storage.server
-        new = f"{RING.prefix}.{nas.number + 1}"
-        starts = rack.witness.counts.starts
-        boots = [node.boots() for node in rack.nodes]
-        stop, edit, start = manual.commands("storage", "Give the NAS a new address")
-        with Typist(rack.nodes, {"192.0.2.10": nas.address(), "192.0.2.11": new}) as typist:
-            for node in reversed(rack.nodes):
-                typist.type(stop, on=node)
-                typist.type(edit, on=node)
-            nas.sh(f"ip address del {nas.address()}/24 dev vmbr0; ip address add {new}/24 dev vmbr0")
-            for node in rack.nodes:
-                typist.type(start, on=node)
-        rack.wait_for(lambda: rack.witness.counts.starts == starts + 1, "the guest boots")
-        rack.await_short_watchdogs()
-        assert [node.boots() for node in rack.nodes] == boots
-
-        rack.holder().power_off()
-        rack.wait_for(lambda: rack.witness.counts.starts == starts + 2, "the guest fails over")
-        rack.witness.assert_no_step_back()
+def test_a_new_address_and_a_new_nas_lose_no_write_and_reset_no_host(recipe: Recipe) -> None:
+    """It leaves the rack without its own NAS, so it must be the last test of the shared rack."""
+    new = SecondNas(recipe.lab)
+    recipe.move_vm_to(recipe.nodes[0])
+    address = f"{RING.prefix}.{new.server.number + 1}"
+    change_address(recipe, address)
+    new.start()
+    example = re.search(r"heartbeat-\w{8}", manual.section("storage", "Move to a new NAS"))[0]
+    words = {
+        "192.0.2.10": address,
+        "192.0.2.11": new.server.address(),
+        example: recipe.nodes[0].sh(f"ls {SHARE}/.corolistener"),
+    }
+    with Typist(recipe.nodes, words) as typist:
+        *_, check = manual.steps("storage", "NFS")
+        plan, *_ = manual.steps("storage", "The time of a failover")
+        play(typist, [check, plan])
+        move(recipe, typist, new)

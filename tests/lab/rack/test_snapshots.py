@@ -8,7 +8,7 @@ import time
 from lab import manual
 from lab.rack.mirror_recipe import FIRST_PORT, MirrorRecipe
 from lab.rack.scribe import BOOTED, FAILED, WROTE, Scribe
-from lab.rack.test_backups import script
+from lab.rack.test_backups import script, steps
 from lab.typist import Typist
 
 WORDS = {"20G": "16M", "10G": "4M", "30G": "20M", "40G": "24M", "50G": "36M", "35G": "28M", "--memory 1024": "--memory 8"}
@@ -145,6 +145,21 @@ def import_live_and_back_up(rack, typist):
     assert count_in(n1, "$(echo /srv/backup/db/*/vda.qcow2)") >= acknowledged
 
 
+def restore_grow_and_clone(rack):
+    """The page has db on n2."""
+    n1 = rack.nodes[0]
+    with Typist(rack.nodes, WORDS | {"vm stop": "vm stop --force"}) as typist:
+        for each in steps(on_mirror=True):
+            if each.command.startswith("virt-xml"):
+                typist.type("corolistener vm stop db")
+                typist.type(each, on=n1)
+                typist.type("corolistener vm start db")
+            else:
+                typist.type(each, on=n1)
+    rack.wait_for(lambda: "crm" in rack.hosts(), "the clone is managed")
+    n1.sh("cmp -n 512 /dev/mirror/crm /mnt/scribe.img")
+
+
 def test_the_pages(package):
     with MirrorRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
         rack.form()
@@ -155,3 +170,4 @@ def test_the_pages(package):
         fail_over(rack, typist)
         revert(rack, typist, *counts)
         import_live_and_back_up(rack, typist)
+        restore_grow_and_clone(rack)

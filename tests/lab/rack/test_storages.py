@@ -1,99 +1,75 @@
-"""What a VM lives through on each kind of real storage. The stories of one kind share a rack."""
+"""Three nodes on real iSCSI and on real Ceph. Each storage has one story, because its rack takes longer to boot."""
 
-import time
-from collections.abc import Iterator
-
-import pytest
-
+from lab.machine import CHECKOUT
 from lab.rack.computer import RING, STORAGE, Computer
+from lab.rack.nfs_story import Before
 from lab.rack.rack import Rack
-from lab.rack.storages import KINDS
+from lab.rack.relay import route_migrations_through_relay
+from lab.rack.test_last_answer import lose_the_last_answer_of_a_move
 
-SERVER_AWAY_S = 120
-SWITCH_AWAY_S = 60
-PROTOCOLS = ["nfs4", "ceph", "iscsi"]
-VARIANTS = [kind for kind in KINDS if kind not in PROTOCOLS]
-
-# pytest keeps the tests of a rack together only if its kind has the same place in each list.
-on_each_protocol = pytest.mark.parametrize("founded", PROTOCOLS, indirect=True)
-on_each_kind = pytest.mark.parametrize("founded", PROTOCOLS + VARIANTS, indirect=True)
+HOOK = f"{CHECKOUT}/vmmgr_hooks/storage"
 
 
-@pytest.fixture(scope="module", params=["nfs4"])
-def founded(request: pytest.FixtureRequest) -> Iterator[Rack]:
-    with Rack(request.param) as rack:
-        rack.found()
-        yield rack
+def migrate(rack: Rack, target: Computer) -> None:
+    before = Before(rack)
+    target.sh(f"corolistener vm migrate web --to {target.name}")
+    before.assert_unharmed()
+    assert rack.holder() is target
 
 
-@pytest.fixture
-def real(founded: Rack) -> Iterator[Rack]:
-    """Return the rack. Every story ends with its repair, because only then can a late write land."""
-    founded.witness.forget()
-    yield founded
-    founded.witness.assert_no_step_back()
-
-
-def fails_over(rack: Rack, lost: Computer, starts: int) -> None:
-    """Wait until the guest has booted once more, on another node. Then bring the lost node back."""
-    rack.wait_for(lambda: rack.witness.counts.starts > starts, "the guest boots again", every_s=0.1)
+def await_failover_and_repair(before: Before) -> None:
+    """A late write can land only when the lost node is back."""
+    rack = before.rack
+    lost = before.holder
+    before.await_boot_of_guest()
     assert rack.wait_for(lambda: rack.holder(lost), "the cluster knows where the VM runs") is not lost
     assert rack.repair() is not lost
-    assert rack.witness.counts.starts == starts + 1
+    assert before.new_starts() == 1
+    rack.witness.assert_no_step_back()
 
 
-def boots(rack: Rack) -> list[int]:
-    return [node.boots() for node in rack.nodes]
+def await_failed_disk(rack: Rack, node: Computer, why: str) -> None:
+    rack.wait_for(lambda: why in str(node.ask("status").get("health")), why)
 
 
-@on_each_protocol
-def test_a_live_migration(real: Rack) -> None:
-    source, starts = real.repair(), real.witness.counts.starts
-    target = next(node for node in real.nodes if node is not source)
-    target.sh(f"corolistener vm migrate web --to {target.name}")
-    assert real.settle() is target
-    assert target.sh("ps -o user:20= -C qemu-system-x86_64") == "libvirt-qemu"
-    assert real.witness.counts.starts == starts
+def test_iscsi() -> None:
+    """A LUN has no locks, so only the cluster keeps the VM from running twice."""
+    with Rack("iscsi") as rack:
+        rack.found(storage_timeout_s=10)
+        n1, n2, _ = rack.nodes
+        assert "not known to lock" in n1.sh(f"! virsh migrate --live --tls web qemu+tls://{n2.address()}/system 2>&1")
+        migrate(rack, n2)
+
+        route_migrations_through_relay(rack)
+        lose_the_last_answer_of_a_move(rack)
+
+        before = Before(rack)
+        n2.cut(STORAGE)
+        await_failover_and_repair(before)
 
 
-@on_each_protocol
-def test_a_node_loses_only_its_storage(real: Rack) -> None:
-    lost, starts = real.repair(), real.witness.counts.starts
-    lost.cut(STORAGE)
-    fails_over(real, lost, starts)
+def test_ceph() -> None:
+    with Rack("ceph") as rack:
+        rack.found()
+        n1, n2, _ = rack.nodes
 
+        def blocklist(*words: str) -> list[str]:
+            return rack.storage.server.run(["ceph", "osd", "blocklist", *words]).stdout.splitlines()
 
-@on_each_kind
-def test_a_node_loses_its_power(real: Rack) -> None:
-    lost, starts = real.repair(), real.witness.counts.starts
-    lost.power_off()
-    fails_over(real, lost, starts)
+        before = Before(rack)
+        n1.cut(STORAGE)
+        await_failed_disk(rack, n1, "its server does not answer")
+        before.assert_unharmed()
 
+        n1.sh(f"{HOOK} release n2 {n2.address()} rbd:vms/web")
+        assert blocklist("ls") == [], "the instance on the caller's node is spared"
+        n1.cut(RING, STORAGE)
+        n2.sh(f"{HOOK} release n1 {n1.address()} rbd:vms/web")
+        (entry,) = blocklist("ls")
+        assert not entry.split()[0].endswith("/0"), "an instance, not an address"
+        await_failover_and_repair(before)
 
-@on_each_kind
-def test_a_node_is_cut_from_all_and_returns_after_the_failover(real: Rack) -> None:
-    lost, starts = real.repair(), real.witness.counts.starts
-    lost.cut(RING, STORAGE)
-    fails_over(real, lost, starts)
-
-
-@pytest.mark.parametrize("founded", ["nfs4", "ceph"], indirect=True)
-def test_the_server_is_away_for_two_minutes(real: Rack) -> None:
-    holder, starts, booted = real.repair(), real.witness.counts.starts, boots(real)
-    real.storage.leave()
-    time.sleep(SERVER_AWAY_S)
-    real.storage.come_back()
-    assert real.repair() is holder
-    assert (real.witness.counts.starts, boots(real)) == (starts, booted)
-
-
-def test_the_switch_reboots(real: Rack) -> None:
-    """One switch carries ring and storage. The watchdog's timeout is shorter than its reboot, so it may reset the VM's node."""
-    holder, starts, booted = real.repair(), real.witness.counts.starts, boots(real)
-    for node in real.nodes:
-        node.cut(RING, STORAGE)
-    time.sleep(SWITCH_AWAY_S)
-    real.repair()
-    reset = [node for node, before in zip(real.nodes, booted, strict=True) if node.boots() > before]
-    assert reset in ([], [holder])
-    assert real.witness.counts.starts == starts + len(reset)
+        migrate(rack, n1)
+        blocklist("range", "add", f"{n1.address(STORAGE)}/32")
+        await_failed_disk(rack, n1, "requests of the guest fail")
+        rack.witness.assert_no_step_back()

@@ -9,7 +9,8 @@ import shlex
 from pathlib import Path
 
 from lab import guest, manual
-from lab.rack.computer import Computer
+from lab.rack.computer import RING, Computer
+from lab.rack.nfs_story import Before
 from lab.rack.rack import on_all
 from lab.rack.recipe import SHARE, Recipe
 from lab.typist import Typist, translated
@@ -18,6 +19,7 @@ HEADING = "Shut down on a low battery"
 READINGS = "/etc/nut/readings.dev"
 LATE_HOST = "FINALDELAY 10\n"
 """Five seconds more than the default, which the other host has."""
+SHUTDOWN_S = 10
 HALTED = re.compile("reboot: (Power down|System halted)")
 NEEDLESS = re.compile(r"\]: (vm-moves|vm-placed|vm-suspended|vm-power-cut|vm-failed|vm-crashed) .*")
 OFF = bytes.fromhex("ba0406")
@@ -40,30 +42,12 @@ def slow_guest(shutdown_s: int) -> bytes:
     return code + guest.image()[len(code) :]
 
 
-class SlowGuestRecipe(Recipe):
-    def __init__(self, package: Path, shutdown_s: int = 20) -> None:
-        super().__init__(package)
-        self._shutdown_s = shutdown_s
-
-    def _furnish(self) -> None:
-        super()._furnish()
-        (self.lab.directory / "guest.img").write_bytes(slow_guest(self._shutdown_s))
-
-
-def add_vms(rack: Recipe) -> None:
-    """Start db on n2. Start spare there too, and stop it."""
-    n2 = rack.nodes[1]
-    for name in ("db", "spare"):
-        n2.sh(f"cp /root/web.qcow2 {SHARE}/{name}.qcow2; {rack.command('virt-install').replace('web', name)}")
-        rack.wait_for(lambda name=name: name in running_vms(rack), f"{name} is managed")
-    n2.sh("corolistener vm stop spare --force")
-
-
-def running_vms(rack: Recipe) -> dict[str, str]:
-    """Return the node of each running VM."""
-    answer = rack.ask("vms")
-    names = {node["id"]: node["name"] for node in answer.get("nodes", [])}
-    return {vm["name"]: names[vm["node"]] for vm in answer.get("vms", []) if vm["state"] == "running"}
+def add_slow_vm(rack: Recipe) -> None:
+    """Start db on n2."""
+    (rack.lab.directory / "slow.img").write_bytes(slow_guest(SHUTDOWN_S))
+    install = rack.command("virt-install").replace("web", "db")
+    rack.nodes[1].sh(f"qemu-img convert -O qcow2 /mnt/slow.img {SHARE}/db.qcow2; {install}")
+    rack.wait_for(lambda: "db" in rack.running_vms(), "db is managed")
 
 
 def append(computer: Computer, files: dict[str, str], words: dict[str, str]) -> None:
@@ -78,7 +62,7 @@ def set_readings(nas: Computer, status: str, runtime_s: int) -> None:
 def set_up_nut(rack: Recipe) -> None:
     nas = rack.storage.server
     words = {"192.0.2.10": nas.address(), "usbhid-ups": "dummy-ups", "auto": f"{READINGS}\nmode = dummy-loop"}
-    words["420"] = "180"  # FINALDELAY: these guests need only 20 s
+    words["420"] = "120"  # FINALDELAY: these guests are quick
     on_nas, on_hosts = manual.files("operations", HEADING)
     reload, start_server, *start_client, check = manual.steps("operations", HEADING)
     set_readings(nas, "OL", 1800)
@@ -96,53 +80,61 @@ def set_up_nut(rack: Recipe) -> None:
         typist.repeat(check._replace(shown=[*check.shown, "192.0.2.2", "127.0.0.1"]))
 
 
-def await_halts(rack: Recipe, computers: list[Computer]) -> None:
-    """Wait until these computers have halted, and keep each off: the rack would boot it again."""
+def halts(computer: Computer) -> int:
+    return len(HALTED.findall(computer.console()))
+
+
+def await_halts(rack: Recipe, computers: list[Computer], earlier: dict[Computer, int]) -> None:
+    """Wait until these computers have halted more often than `earlier`, and keep each off: the rack would boot it again."""
 
     def are_all_off() -> bool:
         for computer in computers:
-            if HALTED.search(computer.console()):
+            if halts(computer) > earlier[computer]:
                 computer.power_off()
         return not any(computer.on for computer in computers)
 
     rack.wait_for(are_all_off, "the computers halt", every_s=0.2)
 
 
-def journal_since(node: Computer, since: str) -> str:
-    return node.sh(f"journalctl -q -o short-precise -u corolistener -u nut-monitor -u after-ups --since @{since}")
+def journal_since(node: Computer, since: float) -> str:
+    return node.sh(f"journalctl -q -o short-precise -u corolistener -u nut-monitor -u after-ups --since @{since:.0f}")
 
 
-def test_a_low_battery_stops_everything_in_order_and_the_vms_return(package):
-    with SlowGuestRecipe(package) as rack:
-        nas = rack.storage.server
-        rack.found()
-        add_vms(rack)
-        set_up_nut(rack)
-        rack.await_short_watchdogs()
-        starts = rack.witness.counts.starts
-        since = nas.sh("date +%s")
+def test_a_low_battery_stops_everything_in_order_and_the_vms_return_although_the_nas_boots_last(recipe):
+    nas = recipe.storage.server
+    recipe.move_vm_to(recipe.nodes[0])
+    add_slow_vm(recipe)
+    set_up_nut(recipe)
+    recipe.await_short_watchdogs()
+    before = Before(recipe)
+    earlier = {each: halts(each) for each in (nas, *recipe.nodes)}
 
-        set_readings(nas, "OB", 599)
-        await_halts(rack, rack.nodes)
-        assert nas.sh("systemctl is-active nfs-server") == "active"
-        set_readings(nas, "OL", 300)  # too late to call the shutdown off, and no reason for another
-        await_halts(rack, [nas])
-        computers = [nas, *rack.nodes]
-        assert [each.boots() for each in computers] == [1, 1, 1], "no watchdog has reset a host"
+    set_readings(nas, "OB", 599)
+    await_halts(recipe, recipe.nodes, earlier)
+    assert nas.sh("systemctl is-active nfs-server") == "active"
+    assert before.reset() == [], "no watchdog has reset a host"
+    set_readings(nas, "OL", 300)  # too late to call the shutdown off, and no reason for another
 
-        for each in computers:
-            each.power_up()
-        on_all(computers, Computer.await_up)
-        rack.settle()
-        rack.wait_for(lambda: running_vms(rack).keys() >= {"web", "db"}, "the VMs that ran are back")
-        restored = "corolistener settings get vms.on_shutdown | grep migrate"
-        rack.wait_for(lambda: all(node.succeeds(restored) for node in rack.nodes), "a reboot migrates the VMs again")
-        journals = [journal_since(node, since) for node in rack.nodes]
-        print(*journals, sep="\n\n")
-        for journal in journals:
-            assert "emptying how=stop" in journal
-            assert "vm-asked-to-shut-down" in journal
-            assert NEEDLESS.findall(journal) == []
-        assert running_vms(rack) == {"web": "n1", "db": "n2"}
-        assert rack.witness.counts.starts == starts + 1
-        rack.witness.assert_no_step_back()
+    nas.cut(RING)
+    for node in recipe.nodes:
+        node.power_up()
+    await_halts(recipe, [nas], earlier)
+    nas.power_up()
+    on_all([nas, *recipe.nodes], Computer.await_up)
+    assert not any(node.succeeds(f"mountpoint {SHARE}") for node in recipe.nodes)
+    nas.heal()
+    recipe.settle()
+    recipe.wait_for(lambda: recipe.running_vms().keys() == {"web", "db"}, "the VMs are back")
+    restored = "corolistener settings get vms.on_shutdown | grep migrate"
+    recipe.wait_for(lambda: all(node.succeeds(restored) for node in recipe.nodes), "a reboot migrates the VMs again")
+    for node in recipe.nodes:
+        journal = journal_since(node, before.at)
+        print(journal)
+        assert "emptying how=stop" in journal
+        assert "vm-asked-to-shut-down" in journal
+        assert NEEDLESS.findall(journal) == []
+    assert recipe.running_vms() == {"web": "n1", "db": "n2"}
+    assert before.new_starts() == 1
+
+    on_all(recipe.nodes, lambda node: node.sh("systemctl disable --now nut-monitor after-ups"))
+    recipe.remove_other_vms()

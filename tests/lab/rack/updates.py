@@ -2,27 +2,19 @@
 
 import itertools
 import shutil
-import time
 from pathlib import Path
 
-from corolistener.effects.keeper import hold_files
 from lab import packages
 from lab.rack.computer import Computer
+from lab.rack.nfs_story import DAEMON, Before
 from lab.rack.rack import on_all
 from lab.rack.recipe import Recipe
-from lab.rack.test_isolation import Before
 
 KEEPER = "corolistener-keeper"
-DAEMON = "corolistener"
 OUTDATED = "/run/corolistener/keeper.outdated"
 POLICY = "/usr/sbin/policy-rc.d"
-FOLLOW_FEEDS = f"""
-import os, time
-fed = os.open("/run/corolistener/{hold_files.FED}", os.O_RDONLY)
-while True:
-    os.write(1, os.pread(fed, 200, 0))
-    time.sleep(0.2)
-"""
+PAST_PROOF_S = 25
+"""By then the short watchdog would have reset a host, and the other would have taken its VM."""
 
 
 def offer(rack: Recipe, package: Path) -> None:
@@ -54,23 +46,6 @@ def await_new_keepers(rack: Recipe) -> None:
     rack.settle()
     rack.wait_for(lambda: all(node.succeeds(f"test ! -e {OUTDATED}") for node in rack.nodes), "the keepers are replaced", 120)
     rack.await_short_watchdogs()
-
-
-class Feeds:
-    """Records when a host's keeper feeds the watchdog. The recorder runs above the keeper, so it misses no feed."""
-
-    def __init__(self, node: Computer) -> None:
-        self._node = node
-        self._unit = f"feeds-{time.time():.0f}"
-        node.write("/run/feeds.py", FOLLOW_FEEDS)
-        node.sh(f"systemd-run --unit {self._unit} -p StandardOutput=file:/run/{self._unit} chrt 3 python3 -S /run/feeds.py")
-
-    def report(self) -> None:
-        """Stop recording, and print the gaps between the feeds."""
-        lines = self._node.sh(f"systemctl stop {self._unit}; uniq /run/{self._unit}").splitlines()
-        times = [int(line.split()[1]) for line in lines]
-        gaps = sorted(new - old for old, new in itertools.pairwise(times))
-        print(f"{self._node.name}: {len(gaps)} gaps between feeds, median {gaps[len(gaps) // 2]} ms, longest {gaps[-5:]} ms")
 
 
 class Watched(Before):
