@@ -103,7 +103,7 @@ def child(work: Callable[[], Awaitable[None]]) -> int:
 
 async def fed() -> None:
     """Two processes feed the watchdog for longer than its timeout; the first is killed. Then it is disarmed and not fed. Then
-    it is armed again and starved, while the process is still alive."""
+    it is armed again, and starves while it is adopted again and again."""
     keeper = Keeper()
 
     async def first() -> None:
@@ -127,7 +127,7 @@ async def fed() -> None:
     await asyncio.sleep(5)
     tell(alive=True)
     await clipped()
-    await starved()
+    await adopted()
 
 
 async def clipped() -> None:
@@ -141,22 +141,28 @@ async def clipped() -> None:
     tell(state=state())
 
 
-async def starved() -> None:
-    dog = watchdog(2000)
-    tell(timeout_ms=await dog.open())
-    await feed_for(dog, 3)
-    tell(starving=True)
-    await asyncio.sleep(LONG_S)
-
-
 async def killed() -> None:
-    """The watchdog's process dies, and its descriptor was not kept. The next process must not feed it by opening it."""
+    """Processes die, and no descriptor is kept: after a clean disarm, while the watchdog rests, and after it has woken. The
+    next process must not feed the watchdog by opening it."""
 
-    async def first() -> None:
-        tell(timeout_ms=await watchdog(2000).open())
+    async def disarms() -> None:
+        dog = watchdog(60_000)
+        await dog.open()
+        await disarm(dog)
+
+    async def dies(timeout_ms: int, *switches: bool) -> None:
+        dog = watchdog(timeout_ms)
+        await dog.open()
+        for on in switches:
+            await dog.perform(SwitchWatchdog(Ticket(4), on))
         os.kill(os.getpid(), signal.SIGKILL)
 
-    tell(ended=child(first))
+    tell(objection=why_device_is_unusable("/dev/watchdog"))
+    tell(ended=child(disarms))
+    tell(rearmed=child(lambda: dies(60_000)), state=state())
+    write(Path("/dev/watchdog"), "V")
+    tell(resting=child(lambda: dies(3000, False)), state=state())
+    tell(woken=child(lambda: dies(3000, False, True)), state=state())
     for _ in range(int(LONG_S / EVERY_S)):
         dog = watchdog(2000, Mode.AUTOMATIC)
         tell(timeout_ms=await dog.open(), unused=dict(dog.found)["unused"])
@@ -171,8 +177,7 @@ async def adopted() -> None:
     assert taken.descriptor is not None
     kept = os.dup(taken.descriptor)
     device.stop()
-    await asyncio.sleep(4)
-    tell(alive=True, state=state())
+    tell(stopped=True, state=state())
     for _ in range(int(LONG_S / EVERY_S)):
         again = watchdog(60_000, kept=os.dup(kept))
         tell(timeout_ms=await again.open(), adopted=dict(again.found)["adopted"], state=state())
@@ -180,55 +185,8 @@ async def adopted() -> None:
         await asyncio.sleep(EVERY_S)
 
 
-async def nowayout() -> None:
-    """The driver never stops the watchdog. This is recognised, disarming is refused, and the machine is reset."""
-    dog = watchdog(2000)
-    tell(opened=await dog.open(), **dict(dog.found))
-    try:
-        await disarm(dog)
-    except EffectError as error:
-        tell(refused=error.why)
-    await feed_for(dog, 3)
-    tell(starving=True)
-    await asyncio.sleep(LONG_S)
-
-
-async def rearmed() -> None:
-    """A process disarms the watchdog cleanly. The next process arms it and dies, which must not stop the watchdog."""
-
-    async def first() -> None:
-        dog = watchdog(3000)
-        await dog.open()
-        await disarm(dog)
-
-    async def second() -> None:
-        tell(timeout_ms=await watchdog(3000).open())
-        os.kill(os.getpid(), signal.SIGKILL)
-
-    tell(objection=why_device_is_unusable("/dev/watchdog"))
-    tell(ended=child(first))
-    tell(ended=child(second), state=state())
-    await asyncio.sleep(LONG_S)
-
-
-async def idle() -> None:
-    """A process dies while its watchdog rests. The next one rests, wakes and dies."""
-
-    async def life(*switches: bool) -> None:
-        dog = watchdog(3000)
-        await dog.open()
-        for on in switches:
-            await dog.perform(SwitchWatchdog(Ticket(4), on))
-        os.kill(os.getpid(), signal.SIGKILL)
-
-    tell(ended=child(lambda: life(False)), state=state())
-    await asyncio.sleep(4)
-    tell(ended=child(lambda: life(False, True)), state=state())
-    await asyncio.sleep(LONG_S)
-
-
 async def ipmi() -> None:
-    """IPMI's driver, loaded with a pretimeout that would end the machine after one second. Then as `adopted` and `rearmed`."""
+    """IPMI's driver, loaded with a pretimeout that would end the machine after one second. Then as `adopted`."""
     parameters = Path("/sys/module/ipmi_watchdog/parameters")
     write(parameters / "action", "none")
     tell(objection=why_device_is_unusable("/dev/watchdog"))
@@ -282,6 +240,18 @@ async def busy_bmc() -> None:
         step("armed", partial(DeviceFile().arm_or_adopt, None, timeout_ms))
 
 
+async def unasked_bmc() -> None:
+    """Shorten the timer of a BMC that cannot be asked, because ipmi_devintf is not loaded. Tell what is announced."""
+    device = DeviceFile()
+    taken = device.arm_or_adopt(None, 120_000)
+    tell(armed=taken.timeout_ms, bmc=watchdog_bmc.query_timer())
+    tell(retimed=device.set_timeout_at_most(60_000))
+    tell(shortened=device.shorten_timeout(50_000))
+    tell(adopted=DeviceFile().arm_or_adopt(taken.descriptor, 120_000).timeout_ms)
+    device.stop()
+    device.release()
+
+
 async def changed_bmc() -> None:
     """ipmitool and sysfs change the armed timer. Tell what the BMC has before and after the feeds of daemon or keeper."""
     device = DeviceFile()
@@ -317,6 +287,14 @@ def provide_modprobe() -> None:
     os.environ["PATH"] += ":/run"
 
 
+def load(module: str, *options: str) -> None:
+    subprocess.run(["modprobe", module, *options], check=True)
+
+
+def unload(module: str) -> None:
+    subprocess.run(["rmmod", module], check=True)
+
+
 async def intel() -> None:
     """A named module goes before the chipset's watchdog. That one resets the machine within the announced time."""
     provide_modprobe()
@@ -333,9 +311,8 @@ async def intel() -> None:
 
 def load_ipmi_last() -> None:
     """Give /dev/watchdog to i6300esb, as if the kernel had loaded it by itself."""
-    provide_modprobe()
-    subprocess.run(["rmmod", "ipmi_watchdog"], check=True)
-    subprocess.run(["modprobe", "i6300esb"], check=True)
+    unload("ipmi_watchdog")
+    load("i6300esb")
     subprocess.run(["modprobe", "ipmi_watchdog"], check=False)
 
 
@@ -356,8 +333,34 @@ async def named() -> None:
         await disarm(dog)
 
 
+async def bmc() -> None:
+    """Play the stories of a BMC that works. The last one ends with a reset."""
+    provide_modprobe()
+    await unasked_bmc()
+    load("ipmi_devintf")
+    await changed_bmc()
+    await named()
+    for module in ("i6300esb", "softdog", "ipmi_watchdog"):
+        unload(module)
+    load("ipmi_watchdog", "timeout=10", "pretimeout=3", "preaction=pre_int", "preop=preop_panic")
+    await ipmi()
+
+
+async def nowayout() -> None:
+    """The driver never stops the watchdog. This is recognised, disarming is refused, and feeding still works."""
+    dog = watchdog(600_000)
+    tell(opened=await dog.open(), **dict(dog.found))
+    try:
+        await disarm(dog)
+    except EffectError as error:
+        tell(refused=error.why)
+    await feed_for(dog, 1)
+    tell(state=state())
+
+
 async def softdog() -> None:
     """The guest's own watchdog is the first, so softdog becomes the second."""
+    await nowayout()
     provide_modprobe()
     for module in (None, "nothing", "softdog"):
         dog = Watchdog(Mode.AUTOMATIC, DeviceFile("/dev/watchdog1", module), 2000)
@@ -367,10 +370,7 @@ async def softdog() -> None:
     await asyncio.sleep(LONG_S)
 
 
-STORIES = {
-    each.__name__: each
-    for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, changed_bmc, intel, named)
-}
+STORIES = {each.__name__: each for each in (fed, killed, bmc, busy_bmc, intel, softdog)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

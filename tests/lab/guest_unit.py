@@ -18,7 +18,8 @@ from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.ids import NodeId, Ticket
 
-TOLD, TIMEOUT = Path("/run/told"), Path("/run/timeout_ms")
+TOLD = Path("/run/told")
+TIMEOUT_MS = 30_000
 EVERY_S = 0.3
 
 
@@ -35,7 +36,7 @@ async def life() -> None:
     dog = Watchdog(
         Mode.REQUIRED,
         DeviceFile(),
-        int(TIMEOUT.read_text()),  # noqa: ASYNC240 - nothing else runs here
+        TIMEOUT_MS,
         kept=store.kept,
         keep=store.keep_descriptor,
         forget=store.close_copies,

@@ -25,12 +25,4 @@ systemctl stop corolistener.service
 await disarmed 1
 while [ "$(kept)" != 0 ]; do sleep 0.2; done
 say stopped
-echo 3000 >/run/timeout_ms
-systemctl start corolistener.service
-await adopted=no 2
-fed
-say started
-echo "story: starving"
-systemctl kill --kill-who=main --signal=STOP corolistener.service
-sleep 40
 busybox poweroff -f

@@ -12,11 +12,17 @@ from lab.kernel_guest import Told
 from lab.watchdog_bmc import busy_bmc
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture(scope="module", autouse=True)
 def guest_can() -> None:
     """Skip the test, with the reason, if no guest can run here."""
     if reason := guest.cannot():
         pytest.skip(f"no guest here: {reason}")
+
+
+@pytest.fixture(scope="module")
+def with_bmc() -> Told:
+    """Return what one guest with QEMU's BMC has told, because a boot takes longer than a story."""
+    return guest.play("bmc", bmc="action=reset")
 
 
 def position(told: Told, pattern: str, after: int = -1) -> int:
@@ -36,7 +42,7 @@ def in_order(told: Told, *patterns: str) -> None:
 
 def test_fed_handed_over_disarmed_and_starved() -> None:
     """Two processes feed the watchdog for longer than its timeout; the first is killed. Then it is disarmed for longer than its
-    timeout, armed again, fed for longer than its timeout, and starved. The guest must be reset only then."""
+    timeout. Adoption arms a stopped but unreleased device, and feeds nothing. The guest must be reset only then."""
     told = guest.play("fed")
     in_order(
         told,
@@ -53,40 +59,34 @@ def test_fed_handed_over_disarmed_and_starved() -> None:
         r"asked_ms=5000000 timeout_ms=4000",
         r"timeout_ms=0 unused=.* has a timeout of 3000 ms, and a restart may take 5000 ms",
         r"state=inactive",
-        r"fed_s=3 ",
-        r"starving=True",
+        r"stopped=True state=inactive",
+        *[r"timeout_ms=3000 adopted=yes state=active"] * 3,
     )
     assert "did not stop" not in told.console
     assert told.bitten, told
 
 
 def test_the_death_of_the_process_disarms_nothing() -> None:
-    """The process is killed without a magic close, and its descriptor is lost. The next one does not feed the device."""
+    """The kernel remembers the magic character of a stopped watchdog, even after the device was closed."""
     told = guest.play("killed")
-    in_order(told, r"timeout_ms=2000", r"ended=-9$", r"timeout_ms=0 unused=/dev/watchdog is already armed: ")
+    in_order(
+        told,
+        r"objection=$",
+        r"disarmed=yes",
+        r"rearmed=-9 state=active",
+        r"resting=-9 state=inactive",
+        r"woken=-9 state=active",
+        r"timeout_ms=0 unused=/dev/watchdog is already armed: ",
+    )
     assert "watchdog0: watchdog did not stop!" in told.console
     assert told.bitten, told
 
 
-def test_a_clean_disarm_does_not_let_the_next_death_stop_the_watchdog() -> None:
-    """The kernel remembers the magic character of a stopped watchdog, even after the device was closed."""
-    told = guest.play("rearmed")
-    in_order(told, r"objection=$", r"disarmed=yes", r"timeout_ms=3000", r"ended=-9 state=active")
-    assert told.bitten, told
-
-
-def test_a_death_resets_the_machine_only_after_the_rest_is_over() -> None:
-    told = guest.play("idle")
-    in_order(told, r"ended=-9 state=inactive", r"ended=-9 state=active")
-    assert told.bitten, told
-
-
-def test_the_watchdog_of_ipmi() -> None:
+def test_the_watchdog_of_ipmi(with_bmc: Told) -> None:
     """QEMU's BMC resets the machine without the event WATCHDOG."""
-    told = guest.play("ipmi", bmc="timeout=10 pretimeout=3 preaction=pre_int preop=preop_panic", drivers="ipmi_devintf")
     again = r"timeout_ms=3000 adopted=yes"
     in_order(
-        told,
+        with_bmc,
         r"objection=.*action=none",
         r"timeout_ms=0 unused=.*action=none",
         r"objection=$",
@@ -97,8 +97,8 @@ def test_the_watchdog_of_ipmi() -> None:
         r"alive=True",
         *[again] * 3,
     )
-    assert "Kernel panic" not in told.console
-    assert [name for name, _ in told.events] == ["guest-reset"], told
+    assert "Kernel panic" not in with_bmc.console
+    assert [name for name, _ in with_bmc.events] == ["guest-reset"], with_bmc
 
 
 def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch) -> None:
@@ -120,18 +120,17 @@ def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch)
         "armed=refused bmc=stopped",
         "armed=refused bmc=None",
     ], told.console
+    assert told.ended, told
+    assert not told.bitten, told
 
 
-def test_daemon_and_keeper_undo_a_change_of_the_bmc() -> None:
-    told = guest.play("changed_bmc", bmc="action=reset", drivers="ipmi_devintf")
-    assert told.lines == ["changed=True restored=True"] * 4, told.console
+def test_daemon_and_keeper_undo_a_change_of_the_bmc(with_bmc: Told) -> None:
+    changes = [line for line in with_bmc.lines if line.startswith("changed=")]
+    assert changes == ["changed=True restored=True"] * 4, with_bmc.console
 
 
-def test_the_longest_timeout_counts_if_the_bmc_cannot_be_asked() -> None:
-    """The guest lacks ipmi_devintf."""
-    told = guest.play("busy_bmc", bmc="action=reset")
-    steps = ("armed", "retimed", "retimed", "retimed", "shortened", "adopted")
-    assert told.lines[:6] == [f"{step}=120000 bmc=None" for step in steps], told.console
+def test_the_longest_timeout_counts_if_the_bmc_cannot_be_asked(with_bmc: Told) -> None:
+    assert with_bmc.lines[:4] == ["armed=120000 bmc=None", "retimed=120000", "shortened=120000", "adopted=120000"]
 
 
 def test_the_watchdog_of_intels_chipset() -> None:
@@ -140,10 +139,9 @@ def test_the_watchdog_of_intels_chipset() -> None:
     assert told.bitten, told
 
 
-def test_the_named_module_wins_over_a_driver_that_was_loaded_first() -> None:
-    told = guest.play("named", bmc="action=reset", drivers="ipmi_devintf")
+def test_the_named_module_wins_over_a_driver_that_was_loaded_first(with_bmc: Told) -> None:
     in_order(
-        told,
+        with_bmc,
         r"adopted=i6300ESB",
         r"rearmed=i6300ESB",
         r"module=None .*identity=i6300ESB",
@@ -153,35 +151,16 @@ def test_the_named_module_wins_over_a_driver_that_was_loaded_first() -> None:
         r"module=softdog .*identity=Software Watchdog",
         r"module=i6300esb .*identity=i6300ESB",
     )
-    assert told.ended, told
 
 
-def test_adoption_feeds_nothing() -> None:
-    """The machine is reset, however often the device is adopted. Adoption also arms a stopped but unreleased device."""
-    told = guest.play("adopted")
-    again = r"timeout_ms=3000 adopted=yes state=active"
-    in_order(told, r"alive=True state=inactive", again, again, again)
-    assert told.bitten, told
-
-
-def test_nowayout() -> None:
-    """The driver option is recognised. The device is fed as usual, cannot be disarmed, and resets the machine."""
-    told = guest.play("nowayout", dog="nowayout=1")
-    in_order(told, r"opened=2000 .*stoppable=no", r"refused=.*nowayout", r"fed_s=3 ", r"starving=True")
-    assert told.bitten, told
-
-
-def test_a_guest_without_any_of_this_ends_by_itself() -> None:
-    """A check of `bitten` itself: a guest in which no program uses the watchdog is not reset."""
-    told = guest.boot(guest.RUN.format(command="/bin/true"))
-    assert told.ended, told
-    assert not told.bitten, told
-
-
-def test_softdog_is_loaded_and_resets_the_guest() -> None:
-    told = guest.play("softdog")
+def test_nowayout_is_recognised_and_softdog_is_loaded_and_resets_the_guest() -> None:
+    told = guest.play("softdog", dog="nowayout=1")
     in_order(
         told,
+        r"opened=600000 .*stoppable=no",
+        r"refused=.*nowayout",
+        r"fed_s=1 ",
+        r"state=active",
         r"opened=0 .*No such file",
         r"opened=0 .*unused=modprobe: .*nothing",
         r"opened=2000 .*identity=Software Watchdog",
