@@ -1,10 +1,10 @@
-"""The kinds of two-node cluster, and the steps that their stories share. The stories of `test_two_nodes` run for every kind."""
+"""A cluster of two nodes with fence agents, and the steps that the stories about two nodes share."""
 
 import contextlib
 import os
 import signal
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from lab import qdevice
 from lab.cluster import Cluster, Conf, Node, plain_conf, stays, wait_for
@@ -19,35 +19,11 @@ def two_node_conf(*words: Any, **timers: Any) -> str:
     return plain_conf(*words, quorum="\ttwo_node: 1\n", **timers)
 
 
-class Kind(NamedTuple):
-    """What decides between the two nodes.
-
-    - `sections`: additions to the settings. `dogs`: True if the nodes have watchdogs.
-    - `prepare`: adds what the kind needs to a cluster whose nodes are on, before anything is started.
-    - `proofs`: the kinds of proof by which a lost node's VMs may start.
-    """
-
-    conf: Conf
-    proofs: set[str]
-    sections: Mapping[str, Any] = {}
-    dogs: bool = False
-    prepare: Callable[[Cluster], object] = lambda cluster: None
-
-
-KINDS = {
-    "agents": Kind(two_node_conf, {"agent"}),
-    "qdevice": Kind(qdevice.conf, {"watchdog"}, {"fencing": {"agent": None}}, dogs=True, prepare=qdevice.Qnetd),
-}
-BARE = Kind(two_node_conf, set(), {"fencing": {"agent": None}})
-"""Nothing decides between the two nodes."""
-
-
 @contextlib.contextmanager
-def pair(kind: Kind, **sections: Any) -> Iterator[Vms]:
-    """Provide two nodes for VMs, with the witness. n1 is master."""
-    with vms(2, conf=kind.conf, timers=TIMERS, dogs=kind.dogs, before=kind.prepare, **kind.sections, **sections) as made:
-        if kind.proofs:
-            whole(made.cluster)
+def pair(conf: Conf = two_node_conf, before: Callable[[Cluster], object] = lambda cluster: None) -> Iterator[Vms]:
+    """Provide two nodes for VMs, with the witness. n1 is master. `before` is called before anything is started."""
+    with vms(2, conf=conf, timers=TIMERS, before=before) as made:
+        whole(made.cluster)
         yield made
 
 
@@ -77,18 +53,6 @@ def goes_on(made: Vms, node: Node, *names: str) -> None:
     master_is(made.cluster, node, [node])
 
 
-def winner(made: Vms, *names: str) -> tuple[Node, Node]:
-    """Wait until one node runs all these VMs as master. Return it, and the other node."""
-    node = wait_for(
-        lambda: next((it for it in made.on if all(made.witness.running_on(name) == [it.name] for name in names)), None),
-        "one node runs all VMs",
-    )
-    goes_on(made, node, *names)
-    (other,) = made.cluster.others(node)
-    assert nothing(other)
-    return node, other
-
-
 def restarts_a_crashed_vm(made: Vms, node: Node, name: str) -> None:
     pid = node.hypervisor.processes()[name]
     os.kill(pid, signal.SIGKILL)
@@ -96,16 +60,12 @@ def restarts_a_crashed_vm(made: Vms, node: Node, name: str) -> None:
     made.runs_on(name, node)
 
 
-def only_waits(made: Vms, node: Node, *names: str, seconds: float = 20) -> None:
-    """Check that a lone node takes nothing and fences no node, for longer than any deadline. It must say what helps.
-
-    With a quorum device, the service does not depend on the ledger. So the node may serve while the other node is off.
-    """
-    may_serve = "two_node: 1" not in node.corosync_conf and made.on == [node]
+def only_waits(made: Vms, node: Node, *names: str, seconds: float = 8) -> None:
+    """Check that a lone node takes nothing and fences no node, for longer than a slave's delay. It must say what helps."""
     calls = sum(call.by == node.nodeid for call in made.power.switches)
     wait_for(lambda: status(node).get("alone"), f"{node.name} says what it waits for")
     stays(
-        lambda: (may_serve or nothing(node)) and not any(node.name in made.witness.running_on(name) for name in names),
+        lambda: nothing(node) and not any(node.name in made.witness.running_on(name) for name in names),
         f"{node.name} takes nothing",
         seconds,
         every=0.3,

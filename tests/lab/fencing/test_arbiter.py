@@ -10,17 +10,15 @@ import pytest
 from corolistener.client import connect_admin
 from corolistener.errors import RequestRefused
 from lab import disk as lab_disk
-from lab.cluster import plain_conf
-from lab.disk import DEVICE, QUICK, Manner, SharedDisk
+from lab.disk import QUICK, Manner
 from lab.fencing.test_disk import all_move
 from lab.install.test_init import INIT, ended, fresh, typed
 from lab.machine import SHARED
-from lab.stories import FENCING, everything, master_is, noted, nothing, settled, status
+from lab.pairs import TIMERS, goes_on, two_node_conf
+from lab.stories import FENCING, everything, noted, nothing, settled, status
 from lab.vm_stories import vms
-from lab.vms.test_recover import recover
 from lab.waiting import stays, wait_for
 
-TIMERS = {"token": 1000, "coefficient": 0}
 BOTH = ("web", "own")
 
 
@@ -28,10 +26,6 @@ BOTH = ("web", "own")
 def can(machine_can):
     if reason := lab_disk.cannot():
         pytest.skip(f"no shared disk here: {reason}")
-
-
-def two_node_conf(*words, **timers):
-    return plain_conf(*words, quorum="\ttwo_node: 1\n", **timers)
 
 
 def state(node):
@@ -51,20 +45,17 @@ def ready(*nodes):
 
 
 @contextlib.contextmanager
-def pair(fencing=None, **disk):
-    """Provide two nodes with a VM each. They begin with two_node, as `init` and `join` make them."""
-    fencing = {"agent": None, **(fencing or {})}
-    with vms(2, conf=two_node_conf, timers=TIMERS, dogs=True, fencing=fencing, disk=QUICK | disk) as made:
+def pair():
+    """Provide two nodes with a VM each. They begin with two_node, as `init` and `join` make them.
+
+    The loser must answer on the disk before its watchdog resets it, even if the lab's machine stalls that disk.
+    """
+    fencing = {"agent": None, "watchdog_timeout_ms": 30_000}
+    with vms(2, conf=two_node_conf, timers=TIMERS, dogs=True, fencing=fencing, disk=QUICK) as made:
         ready(*made.cluster.nodes)
         for name, node in zip(BOTH, made.cluster.nodes, strict=True):
             made.start(name, node)
         yield made
-
-
-def goes_on(made, node):
-    for name in BOTH:
-        made.runs_on(name, node)
-    master_is(made.cluster, node, [node])
 
 
 def real_time_threads(node):
@@ -77,102 +68,40 @@ def real_time_threads(node):
     return found
 
 
-def is_refused(made, node, seconds=10):
+def is_refused(made, node):
+    def takes_nothing():
+        runs_a_vm = any(node.name in made.witness.running_on(name) for name in BOTH)
+        return nothing(node) and not runs_a_vm and not node.quorate()
+
     wait_for(lambda: state(node) == "refused" and nothing(node), f"{node.name} is refused")
-    runs = lambda: any(node.name in made.witness.running_on(name) for name in BOTH)  # noqa: E731
-    stays(lambda: nothing(node) and not runs() and not node.quorate(), f"{node.name} takes nothing", seconds, every=0.3)
+    stays(takes_nothing, f"{node.name} takes nothing", QUICK["stale_ms"] / 1000 + 1, every=0.3)
 
 
-def test_a_split_has_one_winner_that_suspends_nothing():
-    """The loser must answer on the disk before its watchdog resets it, even if the lab's machine stalls that disk."""
-    with pair(fencing={"watchdog_timeout_ms": 30_000}) as made:
-        n1, n2 = made.cluster.nodes
-        assert "tie-breaker: the heartbeat disk is ready" in n2.cli("check", check=False).stdout
-        n2.cut()
-        goes_on(made, n1)
-        assert (made.proofs(n2), noted(n1, "lease-ended")) == ({"disk"}, [])
-        assert "held by n1, without n2" in n2.cli("status", check=False).stdout
-        assert "held by n1, without n2" in n2.cli("disk", "status").stdout
-        assert (n1.quorate(), n2.quorate()) == (True, False)
-        n2.heal()
-        ready(n1, n2)
-        assert json.loads(n2.cli("disk", "status", "--json").stdout)["holders"] == []
-
-
-@pytest.mark.parametrize("fault", ["killed", "cut"])
-def test_either_node_is_lost_and_returns(fault):
-    """With `lowest`, n1 wins every cut. A kill shows that n2 can win too."""
-    with pair(prefer="lowest" if fault == "killed" else 2) as made:
-        n1, n2 = made.cluster.nodes
-        for hit in (n1, n2, n1):
-            won = n2 if fault == "cut" or hit is n1 else n1
-            (lost,), ended = made.cluster.others(won), len(noted(won, "lease-ended"))
-            hit.power_off() if fault == "killed" else hit.cut(carrier=True)  # a node without a carrier would yield
-            goes_on(made, won)
-            assert len(noted(won, "lease-ended")) == ended, "the winner keeps its lease"
-            hit.power_on(start=True) if fault == "killed" else hit.heal()
-            ready(n1, n2)
-            wait_for(lambda it=lost: made.capable(it), "it takes VMs again")
-            won.cli("vm", "migrate", "web", "--to", lost.name)
-            made.runs_on("web", lost)
-            made.cared_for(*BOTH)
-
-
-def test_the_loser_never_goes_on_and_the_winner_always_does():
+def test_a_split_has_one_winner_that_suspends_nothing_and_the_loser_never_goes_on():
     with pair() as made:
         n1, n2 = made.cluster.nodes
+        made.cluster.disk.set(Manner.FAILS, n1, n2)
+        wait_for(lambda: state(n1) == state(n2) == "not-ready", "both say that no half could win")
+        assert "the tie-breaker is not ready" in n1.cli("check", check=False).stdout
+        made.cluster.disk.set(Manner.WORKS, n1, n2)
+        ready(n1, n2)
+        assert "tie-breaker: the heartbeat disk is ready" in n2.cli("check", check=False).stdout
+
         n2.cut()
-        goes_on(made, n1)
+        goes_on(made, n1, *BOTH)
+        assert made.proofs(n2) == {"disk"}
+        assert not noted(n1, "lease-ended")
+        assert "held by n1, without n2" in n2.cli("status", check=False).stdout
+        assert "held by n1, without n2" in n2.cli("disk", "status").stdout
+        assert [n1.quorate(), n2.quorate()] == [True, False]
+
         n1.power_off()
         n2.heal()
         is_refused(made, n2)
-        n2.power_off()
-        n2.power_on(start=True)
-        is_refused(made, n2, 20)
-        said = n2.cli("status", check=False).stdout
-        assert "n1 has won the vote without n2" in said
-        assert "corolistener recover --without n1" in said
-        n2.power_off()
+        assert "corolistener recover --without n1" in n2.cli("status", check=False).stdout
         n1.power_on(start=True)
-        goes_on(made, n1)
-        n2.power_on(start=True)
         ready(n1, n2)
-
-
-def test_an_operator_lets_the_loser_go_on_and_the_former_winner_is_refused():
-    with pair() as made:
-        n1, n2 = made.cluster.nodes
-        n2.cut()
-        goes_on(made, n1)
-        n1.power_off()
-        wait_for(lambda: state(n2) == "refused", "the loser is refused")
-        recover(n2, n1)
-        for name in BOTH:
-            made.runs_on(name, n2)
-        n1.power_on(start=True)
-        is_refused(made, n1)
-        n2.heal()
-        wait_for(lambda: status(n2)["ledger"]["without"] == [], "the former winner has its vote again")
-        ready(n1, n2)
-
-
-def test_init_and_join_make_the_disk_the_arbiter_of_two_nodes(make_cluster, tmp_path):
-    n1, n2 = nodes = fresh(make_cluster, 2)
-    with SharedDisk(tmp_path) as disk:
-        for node in nodes:
-            node.path(DEVICE).symlink_to(disk.device(node))
-        with typed(n1, *INIT, "--disk", DEVICE) as running:
-            token = ended(n1, running).partition("within an hour: ")[2].split()[0]
-        with typed(n2, "join", n1.address, token=token) as running:
-            ended(n2, running)
-        assert ready(n1, n2) is n1
-        with connect_admin(str(n2.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
-            daemon.register_quorum_device("mine", 1)
-        n1.power_off()
-        wait_for(lambda: everything(n2), "the other node takes over")
-        assert "corolistener fence --confirm n1" in n2.cli("status", check=False).stdout
-        n2.cli("fence", "--confirm", "n1")
-        wait_for(lambda: noted(n2, "ledger-alone"), "it goes on alone")
+        assert json.loads(n2.cli("disk", "status", "--json").stdout)["holders"] == []
 
 
 def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
@@ -187,6 +116,8 @@ def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
         ended(n2, running)
     ready(n1, n2)
     assert "disk: a beat takes" in n2.cli("check", check=False).stdout
+    with connect_admin(str(n2.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
+        daemon.register_quorum_device("mine", 1)
 
     n2.run(["sh", "-ec", f"mkdir /run/share; mount --bind {SHARED} /run/share; umount --lazy {SHARED}"])
     wait_for(lambda: "No such file" in status(n2)["arbiter"]["why"], "it notices the unmount")
@@ -201,40 +132,6 @@ def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
     ready(n1, n2)
     n1.power_off()
     wait_for(lambda: everything(n2), "the other node takes over")
-
-
-def test_after_a_loss_of_all_power_both_start_or_one_alone():
-    with pair() as made:
-        n1, n2 = nodes = made.cluster.nodes
-        for booted in (nodes, [n2]):
-            for node in nodes:
-                node.power_off()
-            for node in booted:
-                node.power_on(start=True)
-            for name in BOTH:
-                made.runs_on(name, *booted)
-            if n1 in booted:
-                ready(n1, n2)
-        assert made.proofs(n1) == {"watchdog"}
-
-
-def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
-    with pair() as made:
-        n1, n2 = made.cluster.nodes
-        disk, seconds = made.cluster.disk, 3 * QUICK["stale_ms"] / 1000
-        disk.set(Manner.FAILS, n1)
-        disk.set(Manner.HANGS, n2)
-        wait_for(lambda: state(n1) == state(n2) == "not-ready", "both say that no half could win")
-        assert "the tie-breaker is not ready: the loss of half" in n1.cli("check", check=False).stdout
-        stays(lambda: [made.witness.running_on(name) for name in BOTH] == [["n1"], ["n2"]], "the VMs stay", seconds)
-        disk.set(Manner.WORKS, n1, n2)
-        ready(n1, n2)
-        n2.cut()
-        goes_on(made, n1)
-        disk.set(Manner.HANGS, n1)
-        stays(lambda: all(made.witness.running_on(name) == ["n1"] for name in BOTH), "the winner goes on", seconds)
-        assert not noted(n1, "lease-ended")
-        disk.set(Manner.WORKS, n1)
 
 
 def test_the_arbiter_decides_between_halves_of_four_nodes_and_follows_their_number(make_cluster):

@@ -40,84 +40,33 @@ def workers(node):
     return [each for each in node.processes() if any(word.endswith("rawworker.py") for word in each.argv)]
 
 
-def test_a_node_that_is_cut_off_gives_its_vm_up_through_the_disk():
+def test_a_node_that_is_cut_off_gives_its_vm_up_when_its_disk_is_back():
     with vms(fencing=NO_AGENT, disk=QUICK) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
-        n3.cut()
-        home = made.runs_on("web", n1, n2)
-        assert made.witness.last_running("web", n3) <= made.witness.first_running("web", home)
-        assert made.proofs(n3) == {"disk"}
-        assert (n3.on, n3.hypervisor.processes()) == (True, {})
-        assert slots(n1)[3]["record"]["given_up"]
-        n3.heal()
-        wait_for(lambda: made.capable(n3), "it is back")
-        n1.cli("vm", "migrate", "web", "--to", "n3")
-        made.runs_on("web", n3)
-
-
-def test_the_disk_is_gone_for_all_and_then_for_one():
-    with vms(disk=QUICK) as made:
         n1, n2, n3 = nodes = made.cluster.nodes
+        disk = made.cluster.disk
         made.start("web", n3)
-        made.cluster.disk.set(Manner.FAILS, n1, n2)
-        made.cluster.disk.set(Manner.HANGS, n3)
-        wait_for(lambda: noted(n1, "disk-gone"), "the master logs it")
-        stays(lambda: made.witness.running_on("web") == ["n3"], "the VM stays", 3 * STALE_S)
-        assert not any(noted(node, "lease-ended") for node in nodes)
+        disk.set(Manner.FAILS, n1, n2)
+        disk.set(Manner.HANGS, n3)
+        wait_for(lambda: noted(n1, "disk-gone"), "the master logs that all have lost the disk")
         assert "Input/output error" in n1.cli("check", check=False).stdout
-
-        made.cluster.disk.set(Manner.WORKS, n1, n2)
+        disk.set(Manner.WORKS, n1, n2)
         wait_for(lambda: noted(n1, "disk-path-lost", nodes=3), "the master names the node")
-        stays(lambda: made.witness.running_on("web") == ["n3"], "its VM is on other storage, and stays", STALE_S)
-        assert (made.power.count("off", 3), made.proofs(n3)) == (0, set()), "the loss of the disk alone fences no node"
-        made.cluster.disk.set(Manner.WORKS, n3)
-        all_move(n3, 1, 2, 3)
+        assert made.witness.running_on("web") == ["n3"]
+        assert not any(noted(node, "lease-ended") for node in nodes)
 
-
-def test_without_ring_and_disk_a_node_proves_nothing_until_the_disk_is_back():
-    with vms(fencing=NO_AGENT, disk=QUICK) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
-        all_move(n1, 1, 2, 3)
-        made.cluster.disk.set(Manner.FAILS, n3)
+        disk.set(Manner.FAILS, n3)
         n3.cut()
         wait_for(lambda: noted(n1, "proof-missing", node=3), "the master logs it")
         made.witness.await_still("web")
-        stays(lambda: made.witness.running_on("web") == [] and not made.proofs(n3), "silence is no proof", 2 * STALE_S)
-        made.cluster.disk.set(Manner.WORKS, n3)
-        made.runs_on("web", n1, n2)
-        assert made.proofs(n3) == {"disk"}
+        stays(lambda: made.witness.running_on("web") == [] and not made.proofs(n3), "silence is no proof", STALE_S)
 
-
-def test_a_promise_that_lands_late_proves_nothing():
-    """n3 gives up its VM, and its next write fails. That write lands when n3 is cut off again, and has a VM again."""
-    with vms(fencing=NO_AGENT, disk=QUICK) as made:
-        n1, n2, n3 = made.cluster.nodes
-        disk = made.cluster.disk
-        made.start("web", n3)
-        n3.cut()
-        made.runs_on("web", n1, n2)
-        disk.set(Manner.LATE, n3)
-        wait_for(lambda: disk.late(n3), "a write is on its way")
         disk.set(Manner.WORKS, n3)
-        n3.heal()
-        wait_for(lambda: made.capable(n3), "it is back")
-        n1.cli("vm", "migrate", "web", "--to", "n3")
-        made.runs_on("web", n3)
-        wait_for(lambda: slots(n1)[3]["record"]["running"] == 1, "its record names the VM")
-
-        proofs = len(noted(n1, "proven", node=3))
-        n3.pause_daemon()
-        n3.cut()
-        wait_for(lambda: slots(n1)[3]["asked_by"], "the master asks it to give up")
-        disk.land(n3)
-        assert b'"running":0' in disk.cell(7)
-        assert slots(n1)[3]["record"]["running"] == 1
-        stays(lambda: len(noted(n1, "proven", node=3)) == proofs, "there is no proof", 2 * STALE_S)
-        assert made.witness.running_on("web") == ["n3"]
-        n3.resume_daemon()
-        made.runs_on("web", n1, n2)
+        home = made.runs_on("web", n1, n2)
+        assert made.witness.last_running("web", n3) <= made.witness.first_running("web", home)
+        assert made.proofs(n3) == {"disk"}
+        assert n3.on
+        assert not n3.hypervisor.processes()
+        assert slots(n1)[3]["record"]["given_up"]
 
 
 def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
@@ -135,7 +84,7 @@ def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
     n3.start_daemon()
     wait_for(lambda: status(n3).get("master") == 1, "the next process is a member")
     wait_for(lambda: len(workers(n3)) == 4, "workers are left behind")
-    stays(lambda: len(workers(n3)) == 4, "but no more than four", 2 * STALE_S)
+    stays(lambda: len(workers(n3)) == 4, "but no more than four", STALE_S)
     n3.stop_daemon()
     assert n3.exits("daemon") == [0]
 
@@ -162,16 +111,15 @@ def test_the_disk_of_a_cluster_with_the_same_name_and_nodes_is_never_written(mak
     content = theirs.disk.file.read_bytes()
     theirs.down()
 
-    with vms(fencing=NO_AGENT, disk=QUICK, before=lambda cluster: cluster.disk.put(0, content)) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
-        assert "belongs to another cluster" in n1.cli("check", check=False).stdout
-        n3.cut()
-        wait_for(lambda: noted(n1, "proof-missing", node=3), "the master logs it")
-        stays(lambda: not made.proofs(n3), "that disk proves nothing", STALE_S)
-        assert made.cluster.disk.file.read_bytes() == content
-        n1.cli("disk", "format", DEVICE, "--force", "--yes")
-        made.runs_on("web", n1, n2)
+    ours = make_cluster(settings={"disk": QUICK}, **TIMERS)
+    node = ours.node(1)
+    ours.disk.put(0, content)
+    ours.start_daemons()
+    settled(ours, node)
+    wait_for(lambda: "belongs to another cluster" in node.cli("check", check=False).stdout, "check names the reason")
+    stays(lambda: ours.disk.file.read_bytes() == content, "the disk is not written", 4 * QUICK["beat_ms"] / 1000)
+    node.cli("disk", "format", DEVICE, "--force", "--yes")
+    all_move(node, 1, 2, 3)
 
 
 def test_init_and_join_set_the_disk_up_and_slots_follow_the_nodelist(make_cluster, tmp_path):

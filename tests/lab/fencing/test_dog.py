@@ -69,18 +69,18 @@ def lines(machine: Machine) -> list[str]:
 
 
 def test_a_killed_program_is_followed_by_one_that_adopts_and_a_starved_machine_is_off(machine: Machine, dog: Dog) -> None:
-    start(machine, 8000)
+    start(machine, 5000)
     before = lines(machine)
-    assert before[0] == "open 8000 no"
+    assert before[0] == "open 5000 no"
     machine.send("program", signal.SIGKILL)
-    wait_for(lambda: "open 8000 yes" in lines(machine), "the next one adopts it")
+    wait_for(lambda: "open 5000 yes" in lines(machine), "the next one adopts it")
     fed = len(lines(machine))
-    wait_for(lambda: len(lines(machine)) > fed + 85, "fed for longer than the timeout")
+    wait_for(lambda: len(lines(machine)) > fed + 52, "fed for longer than the timeout")
     assert machine.on
-    assert dog.told == ["armed 8000", "adopted"]
+    assert dog.told == ["armed 5000", "adopted"]
     machine.stop("program", signal.SIGKILL)
     wait_for(lambda: dog.bitten, "the machine loses its power")
-    assert dog.told == ["armed 8000", "adopted", "bite"]
+    assert dog.told == ["armed 5000", "adopted", "bite"]
     assert machine.processes() == []
     machine.power_down()
     machine.power_up()
@@ -99,11 +99,11 @@ def test_the_last_close_feeds_it(machine: Machine, dog: Dog, monkeypatch) -> Non
 
 
 def test_disarmed_it_bites_nobody(machine: Machine, dog: Dog) -> None:
-    start(machine, 3000)
+    start(machine, 2000)
     machine.stop("program", signal.SIGTERM)
-    assert dog.told == ["armed 3000", "stopped"]
-    stays(lambda: machine.on, "on", 4)
-    assert dog.told == ["armed 3000", "stopped"]
+    assert dog.told == ["armed 2000", "stopped"]
+    stays(lambda: machine.on, "on", 2.5)
+    assert dog.told == ["armed 2000", "stopped"]
 
 
 def test_it_goes_with_its_machine(machine: Machine, dog: Dog) -> None:

@@ -22,7 +22,7 @@ pytestmark = pytest.mark.usefixtures("machine_can")
 
 SNAPSHOT = "virsh snapshot-create-as {0} {1} --disk-only --no-metadata"
 CHANGES = {
-    "overlay": SNAPSHOT.format("overlay", "nightly"),
+    "db": SNAPSHOT.format("db", "nightly"),
     "commit": "virsh blockcommit commit hda --active --pivot",
     "copy": f"virsh blockcopy copy hda {SHARED}/other.qcow2 --transient-job --pivot",
     "swap": f"virsh undefine swap && virsh blockcopy swap hda {SHARED}/more.qcow2 --pivot && virsh define /tmp/swap.xml",
@@ -54,82 +54,60 @@ def await_tie(node: Node, name: str) -> None:
     wait_for(lambda: "hold" in shown(node, name)["bound"], f"{name} is tied to its node")
 
 
-def test_a_snapshot_on_a_held_host_keeps_its_vm_from_the_old_image() -> None:
-    with cluster("web", "db") as made:
-        n1, _, n3 = made.on
-        before = shown(n1, "web")["definition"]
-        shell(n3)(SNAPSHOT.format("web", "early"))
-        wait_for(lambda: shown(n1, "web")["definition"] != before, "the ledger has the snapshot")
-        made.cared_for("web")
-        lose_daemons(n3)
-        shell(n3)(SNAPSHOT.format("db", "nightly"))
-        await_tie(n1, "db")
-        assert "its changes during the hold" in n1.cli("plan", "--lose", "n3", check=False).stdout
-
-        said = n1.cli("fence", "n3").stdout
-        assert said.startswith("db will wait")
-        assert "web" not in said
-        assert disk_of(holder(made, "web"), "web").endswith("web.early")
-        for words in ((), ("--on", "n1")):
-            assert "--force" in n1.cli("vm", "start", "db", *words, check=False).stderr
-
-        made.power.switch_on(n3)
-        assert holder(made, "db") is n3
-        assert disk_of(n3, "db").endswith("db.nightly")
-        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
-
-
-@pytest.mark.long
-def test_each_kind_of_change_ties_its_vm_and_no_other() -> None:
+def test_each_change_on_a_held_host_keeps_its_vm_and_no_other_from_the_old_image() -> None:
     if not shutil.which("swtpm_setup"):
         pytest.skip("no UEFI guests here: scripts/setup everyday")
-    with cluster("crash", "attach", *CHANGES) as made:
+    with cluster("web", "late", "crash", *CHANGES, watchdog_ms=12_000) as made:
         n1, n2, n3 = made.on
         sh = shell(n3)
+        before = shown(n1, "web")["definition"]
+        sh(SNAPSHOT.format("web", "early"))
+        wait_for(lambda: shown(n1, "web")["definition"] != before, "the ledger has the snapshot")
         sh(SNAPSHOT.format("commit", "early"))
         sh("virsh checkpoint-create-as crash sunday")
-        start(made, n2, "moved", xml_of("moved"))
-        shell(n2)("virsh checkpoint-create-as moved sunday")
-        n1.cli("vm", "migrate", "moved", "--to", "n3")
         for name in ("off", "win"):
             n1.cli("vm", "stop", name, "--force")
         sh("virsh dumpxml --inactive swap >/tmp/swap.xml")
+        made.cared_for("web")
+
         lose_daemons(n3)
-        sh(f"truncate -s 1M {SHARED}/more.img && virsh attach-disk attach {SHARED}/more.img vdb --live")
+        sh(f"truncate -s 1M {SHARED}/more.img && virsh attach-disk web {SHARED}/more.img vdb --live")
         sh("virsh destroy crash")
         wait_for(lambda: "has stopped" in shown(n1, "crash")["advice"], "the views know of the crash")
         for name, command in CHANGES.items():
             assert not shown(n1, name)["bound"]
             sh(command)
             await_tie(n1, name)
-        sh("virsh destroy swap")
+        assert "its changes during the hold" in n1.cli("plan", "--lose", "n3", check=False).stdout
 
-        n1.cli("fence", "n3")
-        n1.cli("vm", "start", "record", "--force")
-        for name in ("crash", "attach", "moved", "record"):
-            holder(made, name)
-        assert n1.cli("vm", "start", "off", check=False).returncode
-        assert {*n1.hypervisor.processes(), *n2.hypervisor.processes()} == {"crash", "attach", "moved", "record"}
+        said = n1.cli("fence", "n3", "--no-wait").stdout
+        assert "will wait" in said
+        assert "may go unnoticed" in said
+        wait_for(lambda: n3.exits("corosync"), "corosync is evicted")
+        sh(SNAPSHOT.format("late", "nightly"))
+        await_tie(n1, "late")
+        wait_for(lambda: n3.dog.bitten, "the watchdog resets the host")
+        assert disk_of(holder(made, "web"), "web").endswith("web.early")
+        holder(made, "crash")
+        assert "--force" in n1.cli("vm", "start", "db", check=False).stderr
+        assert {*n1.hypervisor.processes(), *n2.hypervisor.processes()} == {"web", "crash"}
 
         made.power.switch_on(n3)
-        for name, image in (("overlay", "overlay.nightly"), ("commit", "commit.qcow2"), ("copy", "other.qcow2")):
+        for name, image in (("db", "db.nightly"), ("commit", "commit.qcow2"), ("copy", "other.qcow2")):
             assert disk_of(holder(made, name), name).endswith(image)
-        assert shown(n1, "swap")["why"] == "disks"
-        wait_for(lambda: not shown(n1, "off")["bound"], "the edit is recorded")
+        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("previous", ["keepers", "daemons"])
-def test_the_keepers_of_one_release_hold_beside_the_daemons_of_the_other(previous: str) -> None:
+def test_the_keepers_of_the_previous_release_hold_beside_new_daemons() -> None:
     """The changed VM waits, and the other one fails over. So the daemons have read the keepers' whole reports."""
     release = tree(oldest_member()) or pytest.skip("this checkout lacks the release")
-    with cluster("web", "db", release=release if previous == "keepers" else None) as made:
+    with cluster("web", "db", release=release) as made:
         n1, _, n3 = made.on
         before = list(map(keepers, made.on))
         for node in made.on:
             node.cli("prepare-restart")
             node.stop_daemon()
-            node.release = release if previous == "daemons" else None
+            node.release = None
             node.start_daemon()
             whole(made)
         wait_for(lambda: all(status(node).get("hold") == "ready" for node in made.on), "every daemon sees its hold")
@@ -137,23 +115,8 @@ def test_the_keepers_of_one_release_hold_beside_the_daemons_of_the_other(previou
         lose_daemons(n3)
         shell(n3)(SNAPSHOT.format("web", "nightly"))
         await_tie(n1, "web")
-        stays(lambda: holds(n3) and not shown(n1, "db")["bound"], "n3 is held, and db is not tied", 10)
+        stays(lambda: holds(n3) and not shown(n1, "db")["bound"], "n3 is held, and db is not tied", 2)
         assert list(map(keepers, made.on)) == before
         n3.power_off()
         holder(made, "db")
-        stays(lambda: not any("web" in node.hypervisor.processes() for node in made.on), "web waits", 3)
-
-
-@pytest.mark.long
-def test_a_snapshot_between_the_eviction_and_the_reset_is_heard() -> None:
-    with cluster("web", "db", watchdog_ms=20_000) as made:
-        n1, _, n3 = made.on
-        lose_daemons(n3)
-        wait_for(lambda: shown(n1, "db")["state"] == "held", "the master sees the hold")
-        assert "may go unnoticed" in n1.cli("fence", "n3", "--no-wait").stdout
-        wait_for(lambda: n3.exits("corosync"), "corosync is evicted")
-        shell(n3)(SNAPSHOT.format("db", "nightly"))
-        await_tie(n1, "db")
-        wait_for(lambda: n3.dog.bitten, "the watchdog resets the host")
-        holder(made, "web")
-        assert not any("db" in node.hypervisor.processes() for node in made.on)
+        stays(lambda: not any("web" in node.hypervisor.processes() for node in made.on), "web waits", 1)

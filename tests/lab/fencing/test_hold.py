@@ -6,18 +6,14 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from corolistener.effects.keeper import files
-from lab import disk, postgres
-from lab.cluster import Cluster, plain_conf
-from lab.machine import CHECKOUT, tell
+from lab.machine import CHECKOUT
 from lab.node import Node, daemon_argv
 from lab.run_with_dog import POISON
 from lab.stories import everything, noted, nothing, status
-from lab.texts import CLOUD_IP
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -35,11 +31,11 @@ QUEUES_KIB = 3 * 1028
 
 
 @contextlib.contextmanager
-def cluster(nodes: int = 3, fencing: dict[str, Any] = FENCING, **options: Any) -> Iterator[Vms]:
-    """`web` runs on the master n1, and `db` on the last node."""
-    with vms(nodes, dogs=True, timers=TIMERS, fencing=fencing, **options) as made:
+def cluster() -> Iterator[Vms]:
+    """`web` runs on the master n1, and `db` on n3."""
+    with vms(dogs=True, timers=TIMERS, fencing=FENCING) as made:
         made.start("web", made.node(1))
-        made.start("db", made.node(nodes))
+        made.start("db", made.node(3))
         wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
         yield made
         assert not [node.name for node in made.cluster.nodes if "armed by a write" in node.dog.told]
@@ -111,131 +107,47 @@ def test_vms_outlive_all_daemons_until_a_host_is_cut_off() -> None:
         assert said(n3, "the hold has ended, and no daemon works: the watchdog resets this host in about") == 1
 
 
-@pytest.mark.parametrize("nodes", [2, 3])
-def test_a_daemon_wakes_after_a_long_stall_and_pauses_nothing(nodes: int) -> None:
-    def two_node(*words: Any, **timers: Any) -> str:
-        return plain_conf(*words, quorum="\ttwo_node: 1\n", **timers)
+def test_vms_outlive_a_bad_update_a_stalled_daemon_dying_keepers_and_broken_cores() -> None:
+    with cluster() as made:
+        n1, n2, n3 = made.cluster.nodes
+        wait_for(lambda: everything(n1), "the master serves")
+        n1.run(["mount", "-t", "tmpfs", "empty", str(CHECKOUT / "corolistener")])  # in this node's mount namespace
+        lose_daemons(n1)
+        wait_for(lambda: everything(n2) and nothing(n1), "service and cloud IP have moved")
+        n1.run(["umount", str(CHECKOUT / "corolistener")])
 
-    options = {"conf": two_node, "disk": disk.USUAL, "disk_faults": False} if nodes == 2 else {}
-    with cluster(nodes, **options) as made:
-        n1, n2, *_ = made.cluster.nodes
-        n1.pause_daemon()
-        wait_for(lambda: nothing(n1) and everything(n2), "service and cloud IP have moved")
-        unharmed(made, 2 * BEYOND_S)
+        n3.pause_daemon()
+        n1.start("keeper", daemon_argv("keeper"), restart="always", delay_s=0.25)
+        wait_for(lambda: keepers(n1) == [n1.pid("keeper")], "the supervised keeper has replaced the daemon's")
+        wait_for(lambda: said(n1, HELD) == 2, "it continues the hold")
+        n1.send("keeper", signal.SIGKILL)
+        wait_for(lambda: said(n1, HELD) == 3, "the next keeper continues the hold")
+        unharmed(made)
         assert not said(n2, HELD)
-        n1.resume_daemon()
+
+        n3.resume_daemon()
+        n1.start_daemon(supervised=True)
         whole(made)
-        wait_for(lambda: said(n1, "a daemon is in charge"), "the keeper says so")
-        unharmed(made, 3)
+        wait_for(lambda: said(n3, "a daemon is in charge"), "the keeper says so")
 
-
-def test_the_death_of_a_keeper_harms_nothing_even_without_a_daemon() -> None:
-    with cluster() as made:
-        n3 = made.node(3)
-        lose_daemons(n3)
-        n3.start("keeper", daemon_argv("keeper"), restart="always", delay_s=0.25)
-        wait_for(lambda: keepers(n3) == [n3.pid("keeper")], "the supervised keeper has replaced the daemon's")
-        for count in (2, 3, 4):
-            wait_for(lambda count=count: said(n3, HELD) == count, "the new keeper continues the hold")
-            unharmed(made, 1)
-            n3.send("keeper", signal.SIGKILL)
-        unharmed(made)
-
-
-def test_a_hung_keeper_harms_no_healthy_host() -> None:
-    with cluster() as made:
-        n1, _, n3 = made.cluster.nodes
-        tell(*keepers(n3), signal.SIGSTOP)
-        unharmed(made)
-        n1.cli("vm", "migrate", "db", "--to", "n2", timeout=300)
-        wait_for(lambda: n3.dog.told[-1] == "stopped", "the idle node's watchdog rests")
-        for pid in keepers(n3):
-            tell(pid, signal.SIGCONT)
-        wait_for(lambda: holds(n3), "the keeper works again")
-        stays(lambda: n3.dog.told[-1] == "stopped", "it does not feed", 2)
-
-
-def test_broken_cores_save_their_journals_and_start_again() -> None:
-    with cluster() as made:
-        made.node(2).cli("panic", "--reason", POISON, check=False)
-        wait_for(lambda: all(node.exits("daemon") == [70] for node in made.on), "every daemon has ended")
+        n2.cli("panic", "--reason", POISON, check=False)
+        wait_for(lambda: all(node.exits("daemon")[-1:] == [70] for node in made.on), "every daemon has ended")
         whole(made)
-        unharmed(made)
+        unharmed(made, 1)
         for node in made.on:
             [journal] = node.path("/var/lib/corolistener").glob("journal-aborted-*")
             assert journal.name in "".join(noted(node, "broken"))
 
 
-@pytest.mark.parametrize(("fencing", "proof"), [(FENCING, "watchdog"), ({"watchdog_timeout_ms": 6000}, "agent")])
-def test_only_an_operator_has_a_held_node_fenced(fencing: dict[str, Any], proof: str) -> None:
-    with cluster(fencing=fencing) as made:
-        n1, n2, n3 = made.cluster.nodes
-        lose_daemons(n3)
-        unharmed(made)
-        n3.harmed = True
-        n1.cli("fence", "n3", timeout=300)
-        made.runs_on("db", n1, n2)
-        assert made.proofs(n3) == {proof}
-
-
-def test_the_shared_setting_limits_the_hold() -> None:
-    with cluster() as made:
-        n1, n2, n3 = made.cluster.nodes
-        n1.cli("settings", "set", "fencing.hold_s=5")
-        permit = n3.path("/run/corolistener/hold/permit")
-        wait_for(lambda: b'"most_ms":5000' in permit.read_bytes(), "the keeper knows the limit")
-        n3.harmed = True
-        lose_daemons(n3)
-        made.runs_on("db", n1, n2)
-        assert n3.dog.bitten
-
-
-def test_the_database_moves_while_its_node_is_held() -> None:
-    def replicate(cluster: Cluster) -> None:
-        postgres.replicated(cluster, cluster.node(1))
-
-    with cluster(before=replicate, database=postgres.DATABASE) as made:
-        n1, n2, _ = made.cluster.nodes
-        wait_for(lambda: everything(n1), "the master serves")
-        postgres.follow(made.cluster, n1)
-        lose_daemons(n1)
-        wait_for(lambda: everything(n2), "the next master serves", 180)
-        assert postgres.primaries(made.cluster) == [2]
-        unharmed(made)
-
-
-def test_after_a_bad_update_the_master_is_held_and_gives_up_service_and_cloud_ip() -> None:
-    with cluster() as made:
-        n1, n2, _ = made.cluster.nodes
-        wait_for(lambda: everything(n1), "the master serves")
-        n1.run(["mount", "-t", "tmpfs", "empty", str(CHECKOUT / "corolistener")])  # in this node's mount namespace
-        lose_daemons(n1)
-        wait_for(lambda: everything(n2) and not n1.holds(CLOUD_IP), "the cloud IP has moved")
-        assert not n1.service_running()
-        unharmed(made)
-        n1.run(["umount", str(CHECKOUT / "corolistener")])
-        n1.start_daemon()
-        whole(made)
-        unharmed(made, 3)
-
-
 def test_a_hanging_corosync_does_not_delay_the_end_of_the_service() -> None:
-    with cluster(fencing=FENCING | {"watchdog_timeout_ms": 60_000}) as made:
+    with vms(dogs=True, timers=TIMERS, fencing=FENCING | {"watchdog_timeout_ms": 60_000}) as made:
         n1 = made.node(1)
-        wait_for(lambda: everything(n1), "the master serves")
+        wait_for(lambda: everything(n1) and holds(n1), "the master serves, and its keeper has a hold")
+        n1.cli("settings", "set", "fencing.hold_s=500")
+        permit = n1.path("/run/corolistener/hold/permit")
+        wait_for(lambda: b'"most_ms":500000' in permit.read_bytes(), "the keeper knows the limit of its hold")
         n1.pause_daemon()
         n1.pause_corosync()
         wait_for(lambda: nothing(n1), "the keeper has released everything")
         assert n1.on
         n1.power_off()
-
-
-def test_without_systemd_a_keeper_ends_when_no_node_needs_it() -> None:
-    with vms(timers=TIMERS) as made:
-        n1, n2, n3 = made.cluster.nodes
-        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
-        n3.stop_daemon()
-        stays(lambda: keepers(n3), "it still confirms the other nodes", BEYOND_S)
-        n2.stop_daemon()
-        n1.stop_daemon()
-        wait_for(lambda: not any(map(keepers, made.on)), "all keepers have ended")

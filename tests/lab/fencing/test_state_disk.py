@@ -3,7 +3,7 @@
 import pytest
 
 from lab.cluster import Cluster, Node, wait_for
-from lab.pairs import KINDS, pair, restarts_a_crashed_vm, survivable, whole
+from lab.pairs import pair, restarts_a_crashed_vm, survivable, whole
 from lab.stories import noted, status
 from lab.vm_stories import cared_for
 
@@ -30,7 +30,7 @@ def committed(node: Node) -> bool:
 
 
 def test_a_full_and_then_read_only_disk_on_one_of_two() -> None:
-    with pair(KINDS["agents"]._replace(prepare=small_disk)) as made:
+    with pair(before=small_disk) as made:
         n1, n2 = made.cluster.nodes
         for name, node in (("web", n1), ("own", n2)):
             made.cluster.storage.create_image(name)
