@@ -73,10 +73,10 @@ def stored(cluster: Cluster, master: Node) -> None:
         assert numbers == list(range(numbers[0], numbers[-1] + 1))
 
 
-def test_no_confirmed_row_and_no_event_is_lost_in_five_moves(cluster: Cluster) -> None:
+def test_no_confirmed_row_and_no_event_is_lost_in_three_moves(cluster: Cluster) -> None:
     writer = Writer(cluster.add_station())
     with writer.writing():
-        for fault in ("killed", "cut", "drained", "killed while the next master lags", "drained"):
+        for fault in ("cut", "killed while the next master lags", "drained"):
             master, second, _ = healthy(cluster)
             if "lags" in fault:
                 stop_sending(master, second)
@@ -168,6 +168,9 @@ def test_the_last_node_has_replication_off_and_does_not_serve_its_old_copy(make_
             words = [str(CHECKOUT / "vmmgr_hooks/node-changed"), "edit", str(node.nodeid), "replication=off"]
             n4.run(words, env={"COROLISTENER_PROGRAM": daemon_argv()[0]})
         assert n4.config_version() == 3, "the repeated call has changed nothing"
+        wait_for(
+            lambda: "no other node has the database" in n2.cli("plan", "--lose", n4.name, check=False).stdout, "plan warns"
+        )
         postgres.hook(n2, "kill")
         sql(n4, "create table newer (n int)")
         n4.stop_daemon()

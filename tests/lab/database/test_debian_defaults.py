@@ -2,33 +2,45 @@
 
 import json
 import subprocess
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from lab import debian_postgres as debian
-from lab.cluster import Node, wait_for
+from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.debian_postgres import DATA, ETC, LIMIT_S, configure, count, hook, kept, owner, sql
 
 LATER = 75
-Replicated = Callable[..., list[Node]]
+
+
+def replicate(nodes: list[Node], settings: str = "") -> None:
+    """Give the first node the primary, with these settings beyond Debian's, and the other nodes a standby."""
+    debian.by_hand(nodes, settings)
+    hook(nodes[0], "promote")
+    for node in nodes[1:]:
+        hook(node, "follow", primary=nodes[0].address)
+
+
+@pytest.fixture(scope="module")
+def cluster(machine_can: None) -> Iterator[Cluster]:
+    with Cluster(2) as made:
+        replicate(made.nodes, "max_standby_streaming_delay = -1")  # Debian's 30 s, without the race against them
+        yield made
 
 
 @pytest.fixture
-def replicated(make_cluster: MakeCluster) -> Replicated:
-    """Make nodes of which the first has the primary, with these settings beyond Debian's."""
-
-    def make(settings: str = "", nodes: int = 3, follow: bool = True) -> list[Node]:
-        made = list(make_cluster(corosync=False, nodes=nodes).nodes)
-        debian.by_hand(made, settings)
-        hook(made[0], "promote")
-        for node in made[1:] if follow else ():
-            hook(node, "follow", primary=made[0].address)
-        return made
-
-    return make
+def pair(cluster: Cluster) -> tuple[Node, Node]:
+    """Return the primary and its standby, with an empty table and no kept data. A test must leave one primary."""
+    [primary] = filter(debian.primary, cluster.nodes)
+    [standby] = cluster.others(primary)
+    sql(primary, "truncate rows")
+    hook(standby, "follow", primary=primary.address)
+    has(standby, 0)
+    for node in cluster.nodes:
+        node.run(["rm", "-rf", f"{DATA}.kept"])
+    return primary, standby
 
 
 def has(node: Node, rows: int, table: str = "rows") -> None:
@@ -68,13 +80,22 @@ def rows_kept(node: Node, path: str, table: str = "rows") -> str:
     return found
 
 
-def test_a_restarted_standby_is_not_believed_before_it_has_read_its_wal(replicated: Replicated) -> None:
-    n1, n2, n3 = replicated("synchronous_standby_names = 'any 1 (*)'")
+def test_a_restarted_standby_is_awaited_and_not_believed_before_it_has_read_its_wal(make_cluster: MakeCluster) -> None:
+    n1, n2, n3 = nodes = make_cluster(corosync=False).nodes
+    replicate(nodes)
     hook(n3, "kill")
     configure(n2, "recovery_min_apply_delay = 1h")  # the replay takes as long as the test wants
     insert(n1, 100)
+    written = sql(n1, "select pg_current_wal_lsn()")
+    wait_for(lambda: sql(n2, f"select pg_last_wal_receive_lsn() >= '{written}'") == "t", "n2 has received the rows", LIMIT_S)
     n1.power_off()
     hook(n2, "kill")
+    starting = succession(n3, n2, waited_ms=60_000)
+    starting["others"][0]["state"] = "starting"
+    assert "waiting for n2" in hook(n3, "promote", LATER, succession=starting), "also with asynchronous replication"
+
+    for node in (n2, n3):
+        configure(node, "synchronous_standby_names = 'any 1 (*)'")
     hook(n2, "demote")
     has(n2, 0)
     assert "waiting for n2" in hook(n3, "promote", LATER, succession=succession(n3, n2))
@@ -84,57 +105,30 @@ def test_a_restarted_standby_is_not_believed_before_it_has_read_its_wal(replicat
     assert count(n3) == "100"
 
 
-def test_an_asynchronous_promotion_waits_for_a_server_that_replays_after_a_power_loss(replicated: Replicated) -> None:
-    n1, n2, n3 = replicated()
-    hook(n3, "kill")
-    insert(n1, 50)
-    has(n2, 50)
-    n1.power_off()
-    hook(n2, "kill")
-    starting = succession(n3, n2, waited_ms=60_000)
-    starting["others"][0]["state"] = "starting"
-    assert "waiting for n2" in hook(n3, "promote", LATER, succession=starting)
-    hook(n2, "demote")
-    has(n2, 50)
-    hook(n3, "promote", succession=starting)
-    assert count(n3) == "50"
-
-
-def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(replicated: Replicated) -> None:
-    n1, n2, n3 = replicated()
+def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
     hook(n1, "demote")
-    hook(n1, "kill")
-    hook(n3, "promote", succession=succession(n3, term=10))
-    insert(n3, 500)
-    hook(n3, "kill")
-    hook(n2, "promote", succession=succession(n2, term=11))
-    insert(n2, 3)
-    for node, rows in ((n2, 3), (n3, 500)):
+    hook(n2, "promote", succession=succession(n2, term=10))
+    insert(n2, 500)
+    hook(n2, "kill")
+    hook(n1, "promote", succession=succession(n1, term=11))
+    insert(n1, 3)
+    for node, rows in ((n1, 3), (n2, 500)):
         hook(node, "demote")
         has(node, rows)
-        assert json.loads(hook(node, "status", 3))["timeline"] == 3
-    assert "has a newer history" in hook(n3, "promote", 1, succession=succession(n3, n2, term=12))
-    assert (count(n2), count(n3), kept(n3)) == ("3", "500", []), "a promotion replaces nothing"
-    hook(n2, "promote", succession=succession(n2, n3, term=12))
-    assert debian.discarded(hook(n3, "follow", primary=n2.address)) >= 500
-    has(n3, 3)
-    assert rows_kept(n3, *kept(n3)) == "500"
-
-
-def test_a_standby_does_not_follow_a_stale_primary_that_debian_has_started(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2)
-    hook(n1, "kill")
-    hook(n2, "promote")
-    insert(n2, 5)
-    hook(n2, "demote")
-    debian.control(n1, "start")
-    assert "has missed the last promotion" in hook(n2, "follow", LATER, primary=n1.address)
-    assert (count(n2), kept(n2)) == ("5", [])
+    assert json.loads(hook(n1, "status", 3))["timeline"] == json.loads(hook(n2, "status", 3))["timeline"]
+    assert "has a newer history" in hook(n2, "promote", 1, succession=succession(n2, n1, term=12))
+    assert [count(n1), count(n2)] == ["3", "500"]
+    assert kept(n2) == [], "a promotion replaces nothing"
+    hook(n1, "promote", succession=succession(n1, n2, term=12))
+    assert debian.discarded(hook(n2, "follow", primary=n1.address)) >= 500
+    has(n2, 3)
+    assert rows_kept(n2, *kept(n2)) == "500"
 
 
 @pytest.mark.parametrize("fault", ["killed", "hangs"])
-def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(replicated: Replicated, fault: str) -> None:
-    n1, n2 = replicated(nodes=2)
+def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(pair: tuple[Node, Node], fault: str) -> None:
+    n1, n2 = pair
     insert(n1, 5)
     assert (hook(n1, "health"), hook(n2, "health", 3)) == ("", "the server is a standby")
     pid = n1.path(f"{DATA}/postmaster.pid").read_text().split()[0]
@@ -154,24 +148,8 @@ def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(replicated:
     assert kept(n2) == []
 
 
-@pytest.mark.parametrize(("settings", "way"), [("", "a new copy is made"), ("wal_log_hints = on", "pg_rewind has removed")])
-def test_the_commits_of_a_former_primary_are_counted_and_kept(replicated: Replicated, settings: str, way: str) -> None:
-    n1, n2 = replicated(settings, nodes=2)
-    sql(n2, "alter system set primary_slot_name = 'of_n2'")
-    diverge(n1, n2, 7)
-    said = hook(n1, "follow", primary=n2.address)
-    assert way in said
-    assert debian.discarded(said) >= 7
-    [path] = kept(n1)
-    assert f"kept transactions={debian.discarded(said)} path={path}" in said
-    assert sql(n1, "select sender_host, slot_name from pg_stat_wal_receiver") == f"{n2.address}|", "not n2's settings"
-    assert rows_kept(n1, path) == "7"
-    insert(n2, 2)
-    has(n1, 2)
-
-
-def test_a_standby_whose_wal_is_gone_gets_a_copy_and_one_that_is_refused_does_not(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2)
+def test_a_standby_whose_wal_is_gone_gets_a_copy_and_one_that_is_refused_does_not(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
     hook(n2, "kill")
     for _ in range(2):
         sql(n1, "insert into rows values (1); select pg_switch_wal()")
@@ -189,22 +167,19 @@ def test_a_standby_whose_wal_is_gone_gets_a_copy_and_one_that_is_refused_does_no
     has(n2, 2)
 
 
-def test_a_standby_with_a_slot_follows_a_new_primary_that_lacks_the_slot(replicated: Replicated) -> None:
-    n1, n2, n3 = replicated()
-    sql(n1, "select pg_create_physical_replication_slot('of_n3')")
-    configure(n3, "primary_slot_name = 'of_n3'")
-    hook(n3, "follow", primary=n1.address)
-    wait_for(lambda: sql(n1, "select active from pg_replication_slots") == "t", "n3 uses its slot", LIMIT_S)
-    hook(n1, "demote")
-    hook(n2, "promote", replicas=n3.address)
-    assert "has no slot of_n3" in hook(n3, "follow", primary=n2.address)
-    insert(n2, 1)
-    has(n3, 1)
-    assert kept(n3) == []
+def test_a_standby_with_a_slot_follows_a_primary_that_lacks_the_slot(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
+    hook(n2, "kill")
+    configure(n2, "primary_slot_name = 'of_n2'", name="slot")
+    assert "has no slot of_n2" in hook(n2, "follow", primary=n1.address)
+    insert(n1, 1)
+    has(n2, 1)
+    assert kept(n2) == []
+    n2.path(f"{ETC}/conf.d/slot.conf").unlink()
 
 
-def test_a_query_that_holds_the_replay_is_no_divergence_and_delays_no_promotion(replicated: Replicated) -> None:
-    n1, n2 = replicated("max_standby_streaming_delay = -1", nodes=2)  # Debian's 30 s, without the race against them
+def test_a_query_that_holds_the_replay_is_no_divergence_and_delays_no_promotion(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
     since = started(n2)
     query = ["runuser", "-u", "postgres", "--", "psql", "-c", "select pg_sleep(3600) from (select count(*) from rows) it"]
     n2.popen(query, stderr=subprocess.DEVNULL, cwd="/")
@@ -217,8 +192,8 @@ def test_a_query_that_holds_the_replay_is_no_divergence_and_delays_no_promotion(
     assert (count(n2), started(n2), kept(n2)) == ("1", since, [])
 
 
-def test_a_setting_that_was_raised_only_on_the_primary_is_named(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2)
+def test_a_setting_that_was_raised_only_on_the_primary_is_named(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
     configure(n1, "max_connections = 150")
     hook(n1, "demote")
     hook(n1, "promote")
@@ -235,51 +210,67 @@ def test_a_setting_that_was_raised_only_on_the_primary_is_named(replicated: Repl
     assert kept(n2) == []
 
 
-@pytest.mark.parametrize("settings", ["", "wal_log_hints = on"])
-def test_a_tablespace_a_mount_point_and_a_linked_wal_stay_where_they_are(replicated: Replicated, settings: str) -> None:
-    n1, n2 = replicated(settings, nodes=2)
-    for node in (n1, n2):
+def test_a_copy_and_a_rewind_keep_the_lost_commits_and_leave_tablespace_mount_and_wal_in_place(
+    make_cluster: MakeCluster,
+) -> None:
+    n1, n2 = nodes = make_cluster(corosync=False, nodes=2).nodes
+    debian.by_hand(nodes)
+    hook(n1, "promote")
+    n1.run(["install", "-m", "600", "/dev/null", f"{DATA}/of-root"])
+    assert "Permission denied" in hook(n2, "follow", 1, primary=n1.address).splitlines()[-1]
+    hook(n2, "promote", 1)
+    n1.path(f"{DATA}/of-root").unlink()
+    hook(n2, "follow", primary=n1.address)
+    assert kept(n2) == []
+
+    for node in nodes:
         owner(node, "mkdir -m 700 /var/lib/postgresql/fast")
     sql(n1, "create tablespace fast location '/var/lib/postgresql/fast'")
     sql(n1, "alter table rows set tablespace fast")
     insert(n1, 1)
     has(n2, 1)
+    sql(n2, "alter system set primary_slot_name = 'of_n2'")
     diverge(n1, n2, 4)
     owner(n1, f"mv {DATA}/pg_wal /var/lib/postgresql/wal; ln -s /var/lib/postgresql/wal {DATA}/pg_wal")
     n1.run(["sh", "-c", f"mount --bind {DATA} {DATA}; mkdir -m 700 /var/lib/postgresql/fast/lost+found"])
-    assert debian.discarded(hook(n1, "follow", primary=n2.address)) >= 4
-    assert hook(n1, "follow", primary=n2.address) == ""
-    links = owner(n1, f"mountpoint {DATA}; readlink {DATA}/pg_wal {DATA}/pg_tblspc/*").splitlines()
-    assert links[1:] == ["/var/lib/postgresql/wal", "/var/lib/postgresql/fast"]
-    assert rows_kept(n1, *kept(n1)) == "5"
-    insert(n2, 1)
-    has(n1, 2)
 
+    hook(n2, "demote")
+    debian.control(n1, "start")  # a stale primary, as after Debian's boot
+    assert "has missed the last promotion" in hook(n2, "follow", LATER, primary=n1.address)
+    assert kept(n2) == []
+    configure(n2, "wal_log_hints = on")
+    hook(n2, "kill")
+    hook(n2, "promote")
 
-def test_the_real_error_of_a_copy_is_shown_and_the_next_copy_works(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2, follow=False)
-    n1.run(["install", "-m", "600", "/dev/null", f"{DATA}/of-root"])
-    assert 'could not open file "./of-root": Permission denied' in hook(n2, "follow", 1, primary=n1.address).splitlines()[-1]
-    hook(n2, "promote", 1)
-    n1.path(f"{DATA}/of-root").unlink()
-    hook(n2, "follow", primary=n1.address)
-    assert (count(n2), kept(n2)) == ("0", [])
-
-
-def test_without_room_to_keep_the_data_nothing_is_replaced(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2)
-    diverge(n1, n2, 3)
     n1.run(["sh", "-c", f"mkdir {DATA}.kept; mount -t tmpfs -o size=8m,uid=postgres small {DATA}.kept"])
     assert "make room" in hook(n1, "follow", 1, primary=n2.address)
-    assert count(n1) == "3"
-    n1.run(["mount", "-o", "remount,size=1g", f"{DATA}.kept"])
-    assert "kept transactions=" in hook(n1, "follow", primary=n2.address)
-    assert count(n1) == "0"
+    assert count(n1) == "5"
+    n1.run(["umount", f"{DATA}.kept"])
+    n1.run(["rmdir", f"{DATA}.kept"])
+    said = hook(n1, "follow", primary=n2.address)
+    assert "a new copy is made" in said
+    assert debian.discarded(said) >= 4
+    [path] = kept(n1)
+    assert f"kept transactions={debian.discarded(said)} path={path}" in said
+    assert sql(n1, "select sender_host, slot_name from pg_stat_wal_receiver") == f"{n2.address}|", "not n2's settings"
+    links = owner(n1, f"mountpoint {DATA}; readlink {DATA}/pg_wal {DATA}/pg_tblspc/*").splitlines()
+    assert links[1:] == ["/var/lib/postgresql/wal", "/var/lib/postgresql/fast"]
+    assert rows_kept(n1, path) == "5"
+    has(n1, 1)
+
+    diverge(n2, n1, 2)
+    said = hook(n2, "follow", primary=n1.address)
+    assert "pg_rewind has removed" in said
+    assert debian.discarded(said) >= 2
+    assert owner(n2, f"readlink {DATA}/pg_tblspc/*") == "/var/lib/postgresql/fast"
+    assert rows_kept(n2, *kept(n2)) == "3"
+    has(n2, 1)
 
 
-def test_a_server_that_does_not_start_because_of_its_settings_keeps_its_data(replicated: Replicated) -> None:
-    n1, n2 = replicated(nodes=2)
+def test_a_server_that_does_not_start_because_of_its_settings_keeps_its_data(pair: tuple[Node, Node]) -> None:
+    n1, n2 = pair
     hook(n2, "kill")
     n2.run(["chmod", "600", "/etc/ssl/private/ssl-cert-snakeoil.key"])
     assert "ssl-cert-snakeoil.key" in hook(n2, "follow", 1, primary=n1.address)
     assert (json.loads(hook(n2, "status", 3, report="1"))["server"]["state"], kept(n2)) == ("failed", [])
+    n2.run(["chmod", "640", "/etc/ssl/private/ssl-cert-snakeoil.key"])

@@ -3,7 +3,7 @@
 import signal
 
 from lab import beats
-from lab.cluster import SEED, Node, daemon_argv, stays, wait_for
+from lab.cluster import SEED, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import CALM, FENCING, PATIENT, QUICK, everything, masters_in_log, noted, nothing, settled
 
@@ -26,46 +26,37 @@ def spoil(node: Node) -> str:
     return before
 
 
-def test_the_master_goes_on_with_the_last_good_settings(make_cluster: MakeCluster) -> None:
-    """After a typing error and a restart nothing moves. The error is reported until the settings can be used again."""
-    cluster = make_cluster(settings=RESTARTS, **CALM, **SEED)
+def prepend_to_status(node: Node, commands: str) -> None:
+    """Let the service's hook run these commands when the daemon, and not the test, asks for the status."""
+    hook = node.path("/etc/corolistener/service")
+    first, rest = hook.read_text().split("\n", 1)
+    hook.write_text(f'{first}\nif [ "${{COROLISTENER_ACTION-}}" = status ]; then {commands}; fi\n{rest}')
+
+
+def test_a_restart_moves_nothing_despite_a_typing_error_and_a_hanging_status_hook(make_cluster: MakeCluster) -> None:
+    """The new daemon has the last good settings, and does not wait for the hook. It stays master with the same service."""
+    cluster = make_cluster(settings={"fencing": RESTARTS["fencing"] | {"restart_ms": 9000}}, **CALM, **SEED)
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes)
     cluster.start_daemons()
     settled(cluster, n4)
+    at_the_start = noted(n2, "absent") + noted(n8, "absent")  # a daemon that starts last is missed
     good = spoil(n4)
+    prepend_to_status(n4, "chrt -p $$ >>/run/lab/policy; sleep 60")
     restart(n4)
     n4.start_daemon()
     [told] = wait_for(lambda: noted(n4, "settings-unusable"), "what is wrong with the settings is told")
     assert "corolistener.toml" in told, told
-    settled(cluster, n4)
-    stays(lambda: everything(n4) and nothing(n2) and nothing(n8), "n4 is master with everything", 3)
-    assert [run.node for run in beats.executions(cluster.nodes)] == [4], (
-        "one process of the service, from the first to the last"
-    )
-    assert masters_in_log(n2) == masters_in_log(n8) == [4]
-    n4.path(SETTINGS).write_text(good)
-    n4.send("daemon", signal.SIGHUP)
-    wait_for(lambda: n4.cli("check", check=False).returncode in (0, 1) and noted(n4, "settings"), "the settings are read anew")
-    settled(cluster, n4)
-
-
-def test_a_slow_status_hook_does_not_delay_a_restart(make_cluster: MakeCluster) -> None:
-    """The hook never answers. The new daemon goes on without it, as master with the same service."""
-    cluster = make_cluster(settings={"fencing": RESTARTS["fencing"] | {"restart_ms": 9000}}, **CALM, **SEED)
-    n2, n4, n8 = cluster.nodes
-    cluster.start_daemons()
-    settled(cluster, n4)
-    at_the_start = noted(n2, "absent") + noted(n8, "absent")  # a daemon that starts last is missed
-    service, hook = n4.service_log(), n4.path("/etc/corolistener/service")
-    hook.write_text(hook.read_text().replace("    status)\n", "    status)\n        chrt -p $$ >>/run/lab/policy; sleep 60\n"))
-    restart(n4)
-    n4.start_daemon()
     wait_for(lambda: len(noted(n4, "lease-gained")) > 1, "the new daemon has a lease")
     settled(cluster, n4)
     assert noted(n2, "absent") + noted(n8, "absent") == at_the_start
-    assert n4.service_log() == service
+    assert [run.node for run in beats.executions(cluster.nodes)] == [4]
+    assert masters_in_log(n2) == masters_in_log(n8) == [4]
     assert "SCHED_OTHER" in n4.path("/run/lab/policy").read_text(), "the hook has not inherited the daemon's priority"
+    before = len(noted(n4, "settings"))
+    n4.path(SETTINGS).write_text(good)
+    n4.send("daemon", signal.SIGHUP)
+    wait_for(lambda: len(noted(n4, "settings")) > before, "the settings are read anew")
 
 
 def test_without_good_settings_the_daemon_lets_go_and_says_so(make_cluster: MakeCluster) -> None:
@@ -118,9 +109,7 @@ def test_the_next_daemon_finishes_a_stop_although_the_hook_gives_no_status(make_
     restart(node)
     node.path("/tmp/.lock.vmmgr.service").unlink()
     node.stop_corosync()
-    hook = node.path("/etc/corolistener/service")
-    first, rest = hook.read_text().split("\n", 1)
-    hook.write_text(f'{first}\n[ "${{COROLISTENER_ACTION-}}" != status ] || exit 1\n{rest}')
+    prepend_to_status(node, "exit 1")
     assert node.service_running()
     node.start_daemon()
     wait_for(lambda: noted(node, "service-status-unknown"), "the hook fails")

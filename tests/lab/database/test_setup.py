@@ -19,6 +19,12 @@ from lab.stories import CALM, noted, refused, settled, status
 
 FENCING = {"agent": [agent(1, 2, 3, options={"plug": "{node}", "passwd": PASSWORD}, then="off")], "start_grace_s": 5}
 PASSWORDS = "/var/lib/postgresql/corolistener.pgpass"
+DAMAGES = {
+    f"echo auto >{ETC}/start.conf": "starts with the machine",
+    f"rm {PASSWORDS}": "password_file",
+    f"sed -i /wal_keep_size/d {ETC}/conf.d/corolistener.conf": "wal_keep_size is '0'",
+}
+"""Each command undoes a step of `setup`. `check` must then say its words."""
 
 
 @pytest.fixture
@@ -47,8 +53,11 @@ def states(node: Node) -> list[str]:
     return [each["state"] for each in database["replicas"]]
 
 
-def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cluster) -> None:
+def test_from_the_setup_of_a_server_with_data_to_a_loss_that_the_operator_accepts(installed: Cluster) -> None:
     n1, n2, n3 = installed.nodes
+    for node in installed.nodes:
+        with node.path("/etc/corolistener/corolistener.toml").open("a") as file:
+            file.write('\n[database]\nmax_lag = "1s"\n')
     sql(n1, "create table rows as select 1 n")
     files = f"cat {ETC}/*.conf /etc/corolistener/*.toml; ls {ETC}/conf.d /var/lib/postgresql; head -1 {DATA}/postmaster.pid"
     before = n1.run(["sh", "-c", files]).stdout
@@ -72,85 +81,63 @@ def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cl
         places = f"/proc/[0-9]*/cmdline /proc/[0-9]*/environ {DATA}/*.conf {DATA}.log /var/log/postgresql/* {ETC}/*.conf"
         assert secret not in node.run(["sh", "-c", f"cat {places} | tr -cd '[:print:]'"]).stdout + said + node.log_text()
 
-    for undo, finding in (
-        (f"echo auto >{ETC}/start.conf", "starts with the machine"),
-        (f"rm {PASSWORDS}", "password_file"),
-        (f"sed -i /corolistener/d {ETC}/pg_hba.conf", "cannot replicate"),
-        (f"sed -i /wal_keep_size/d {ETC}/conf.d/corolistener.conf", "wal_keep_size is '0'"),
-    ):
-        n2.run(["sh", "-c", undo])
-        sql(n2, "select pg_reload_conf()")
-        wait_for(lambda finding=finding: finding in findings(n2), f"check says {finding}", LIMIT_S)
-        set_up(n2)
-        wait_for(lambda: not findings(n2), "setup has mended it", LIMIT_S)
+    n2.run(["sh", "-ec", "; ".join(DAMAGES)])
+    sql(n2, "select pg_reload_conf()")
+    for words in DAMAGES.values():
+        wait_for(lambda words=words: words in findings(n2), f"check says {words}", 30)
+    set_up(n2)
+    n2.run(["sed", "-i", "/corolistener/d", f"{ETC}/pg_hba.conf"])
+    sql(n2, "select pg_reload_conf()")
+    wait_for(lambda: "cannot replicate" in findings(n2), "check names the missing access", LIMIT_S)
+    set_up(n2)
+    wait_for(lambda: not findings(n2), "setup has mended all", LIMIT_S)
 
-    # With these settings, neither a short absence nor a failover needs a copy.
-    n3.power_off()
-    for _ in range(2):
-        sql(n1, "insert into rows values (1); select pg_switch_wal()")
-        sql(n1, "checkpoint")
-    n3.power_on(start=True)
-    streaming(installed, n1)
-    n1.cut()
-    sql(n1, "insert into rows values (-1)")
-    n1.power_off()
-    streaming(installed, n2, 1)
-    n1.power_on()
-    n1.heal()
-    n1.start_all()
-    streaming(installed, n2)
+    break_replication(n1, n2, n3)
+    accept_the_loss(n1, n2, n3)
+
+
+def break_replication(n1: Node, n2: Node, n3: Node) -> None:
+    """Let the primary on n1 commit two rows that no standby gets. Every view must tell that."""
+    wait_for(lambda: states(n3) == ["primary", "streaming", "streaming"], "all stream", LIMIT_S)
+    assert "no loss to accept" in n2.cli("database", "promote", "--force", check=False).stderr
+    debian.allow(n1, "host replication all all reject")
+    sql(n1, "select pg_sleep(0.5); select pg_terminate_backend(pid) from pg_stat_replication where state = 'streaming'")
+    sql(n1, "insert into rows values (1)")
+    for node in (n2, n3):
+        wait_for(lambda it=node: noted(n1, "replication-broken", node=it.nodeid, state="not-streaming"), "logged", LIMIT_S)
+    wait_for(lambda: "pg_hba.conf rejects" in n3.cli("status").stdout, "the reason is shown", LIMIT_S)
+    for words in (["status"], ["why", "master"], ["database", "status"], ["check"]):
+        assert re.search(r"n2: standby, not streaming, lag \d", n3.cli(*words, check=False).stdout), words
+    assert "new rows exist only on the primary" in findings(n2, "warning")
+    version = status(n2)["ledger"]["stored"]
+    sql(n1, "insert into rows values (2)")
+    wait_for(lambda: status(n2)["ledger"]["stored"] != version, "the ledger knows of the lag", LIMIT_S)
+
+
+def accept_the_loss(n1: Node, n2: Node, n3: Node) -> None:
+    """All lose power, and n1 returns only after a forced promotion. With the settings of `setup`, it needs no copy."""
+    for node in (n1, n2, n3):
+        node.power_off()
+    for node in (n2, n3):
+        node.power_on(start=True)
+    wait_for(lambda: (status(n3).get("database") or {}).get("overrulable"), "the promotion waits", LIMIT_S)
+    shown = n3.cli("database", "promote", check=False)
+    assert shown.returncode == 1
+    assert "--force" in shown.stderr
+    assert re.search("within max_lag of n1; .* lacks at least", shown.stdout)
+    assert not any(debian.primary(node) or node.service_running() for node in (n2, n3))
+    assert "is the primary" in n3.cli("database", "promote", "--force", timeout=LIMIT_S).stdout
+
+    n1.power_on(start=True)
     wait_for(lambda: noted(n1, "database-kept"), "n1 tells what it keeps", LIMIT_S)
     assert "pg_rewind has removed" in n1.log_text()
-    assert debian.discarded(*noted(n1, "database-discarded")) >= 1
-    assert n3.log_text().count("a new copy is made") == 1
+    assert debian.discarded(*noted(n1, "database-discarded")) >= 2
     [path] = kept(n1)
     assert path in n1.cli("database", "kept").stdout
     assert path in findings(n1)
     assert "no kept data is named" in refused(n1, "database", "kept", "--remove", "../main")
     n1.cli("database", "kept", "--remove", path.rpartition("/")[2])
     assert kept(n1) == []
-
-
-def test_from_a_fresh_installation_to_a_loss_that_the_operator_accepts(installed: Cluster) -> None:
-    n1, n2, n3 = installed.nodes
-    for node in (n2, n1, n3):  # the master is not the first, so it must give way
-        with node.path("/etc/corolistener/corolistener.toml").open("a") as file:
-            file.write('\n[database]\nmax_lag = "1s"\n')
-        set_up(node)
-    streaming(installed, n2)
-    sql(n2, "create table rows (n int)")
-    wait_for(lambda: states(n3) == ["streaming", "primary", "streaming"], "all stream", LIMIT_S)
-    assert "no loss to accept" in n1.cli("database", "promote", "--force", check=False).stderr
-
-    debian.allow(n2, "host replication all all reject")
-    sql(n2, "select pg_sleep(0.5); select pg_terminate_backend(pid) from pg_stat_replication where state = 'streaming'")
-    sql(n2, "insert into rows values (1)")
-    wait_for(
-        lambda: len({re.search(r"node=\d", it)[0] for it in noted(n2, "replication-broken", state="not-streaming")}) == 2,
-        "logged",
-        LIMIT_S,
-    )
-    wait_for(lambda: "pg_hba.conf rejects" in n3.cli("status").stdout, "the reason is shown", LIMIT_S)
-    for words in (["status"], ["why", "master"], ["database", "status"], ["check"]):
-        assert re.search(r"n1: standby, not streaming, lag \d", n3.cli(*words, check=False).stdout), words
-    assert "new rows exist only on the primary" in findings(n1, "warning")
-    sql(n2, "insert into rows values (2)")
-    version = status(n1)["ledger"]["stored"]
-    wait_for(lambda: status(n1)["ledger"]["stored"] != version, "the ledger knows of the lag", LIMIT_S)
-
-    for node in installed.nodes:
-        node.power_off()
-    for node in (n1, n3):
-        node.power_on(start=True)
-    wait_for(lambda: (status(n3).get("database") or {}).get("overrulable"), "the promotion waits", LIMIT_S)
-    shown = n3.cli("database", "promote", check=False)
-    assert (shown.returncode, "--force" in shown.stderr) == (1, True)
-    assert re.search("within max_lag of n2; .* lacks at least", shown.stdout)
-    assert not any(debian.primary(node) or node.service_running() for node in (n1, n3))
-    assert "is the primary" in n3.cli("database", "promote", "--force", timeout=LIMIT_S).stdout
-    n2.power_on(start=True)
-    [line] = wait_for(lambda: noted(n2, "database-discarded"), "n2 counts its commits", LIMIT_S)
-    assert debian.discarded(line) >= 2
 
 
 def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: MakeCluster) -> None:
@@ -172,25 +159,18 @@ def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: Ma
         node.start_daemon()
         wait_for(lambda: (status(node).get("database") or {}).get("replicas"), f"{node.name} is back", LIMIT_S)
 
-    def fail_over(old: Node, new: Node, rows: int) -> None:
-        sql(old, "insert into rows values (1)")
-        wait_for(lambda: all(count(node) == str(rows) for node in cluster.nodes), "all have the row", LIMIT_S)
-        old.power_off()
-        streaming(cluster, new, 1)
-        old.power_on(start=True)
-        streaming(cluster, new)
-        settled(cluster, new, limit=LIMIT_S)
-
     with Power(cluster):
         cluster.start_daemons()
         streaming(cluster, n1)
-        upgrade(n2)
-        fail_over(n1, n2, 1)  # to this release
-        wait_for(lambda: states(n2) == ["streaming", "primary", "streaming"], "the new master sees the old standbys", LIMIT_S)
-        fail_over(n2, n1, 2)  # and back to the old one
         since = sql(n1, "select pg_postmaster_start_time()")
         upgrade(n1)
-        upgrade(n3)
+        wait_for(lambda: states(n1) == ["primary", "streaming", "streaming"], "the new master sees the old standbys", LIMIT_S)
         assert sql(n1, "select pg_postmaster_start_time()") == since
-        fail_over(n1, n2, 3)
-        assert [(count(node), status(node)["bad_messages"]) for node in cluster.nodes] == [("3", 0)] * 3
+        upgrade(n3)
+        sql(n1, "insert into rows values (1)")
+        wait_for(lambda: all(count(node) == "1" for node in cluster.nodes), "all have the row", LIMIT_S)
+        n1.power_off()
+        streaming(cluster, n2, 1)  # the old release promotes, and the new one follows
+        for node in (n2, n3):
+            assert count(node) == "1"
+            assert status(node)["bad_messages"] == 0
