@@ -17,6 +17,7 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,8 @@ from lab.witness import Witness
 __all__ = [
     "CHECKOUT", "CLOUD_IP", "CLOUD_IP6", "NETWORK", "NETWORK6", "SEED", "TUNED",
     "Cluster", "LabError", "Machine", "Membership", "Node", "VmWitness", "Witness",
-    "before_down", "cannot", "daemon_argv", "live", "plain_conf", "seed_conf", "stays", "sweep", "tails", "wait_for",
+    "before_down", "cannot", "daemon_argv", "in_parallel", "live", "plain_conf", "seed_conf", "stays", "sweep", "tails",
+    "wait_for",
 ]  # fmt: skip
 
 Conf = str | Callable[..., str]
@@ -55,6 +57,14 @@ FORMED = re.compile(r"A new membership \(\S+\) was formed\. Members(.*)$")
 _serial = itertools.count(1)
 before_down: list[Callable[["Cluster"], None]] = []
 """Each is called with a cluster that is about to end, while its logs still exist."""
+
+
+def in_parallel(call: Callable[[Node], object], nodes: Iterable[Node]) -> None:
+    """Call a function for all nodes at once. When all calls have ended, raise the exception of the first that has failed."""
+    with ThreadPoolExecutor() as pool:
+        calls = [pool.submit(call, node) for node in nodes]
+    for each in calls:
+        each.result()
 
 
 class Cluster:
@@ -139,8 +149,9 @@ class Cluster:
             witness.stop()
         if self.disk is not None:
             self.disk.close()  # first, because a process that hangs on the disk cannot be killed
-        for machine in [*self.nodes, *self.stations]:
-            machine.power_down()
+        in_parallel(lambda node: node.power_down(), self.nodes)
+        for station in self.stations:
+            station.power_down()
         for node in self.nodes:
             node.hypervisor.share_capabilities()
         self.bridge.kill()
@@ -177,8 +188,7 @@ class Cluster:
         """Power on new nodes. Install libvirt's hook now, because libvirtd looks for hooks only when it starts."""
         self.power_on(nodes)
         if self.hypervisor and self.hook:
-            for node in nodes:
-                node.cli("hooks", "install")
+            in_parallel(lambda node: node.cli("hooks", "install"), nodes)
 
     def add_node(self, nodeid: int, prio: int | None = None, conf: str = "") -> Node:
         """Add a node with this corosync.conf and power it on. Nothing is started; the others' nodelist lacks it."""
@@ -310,10 +320,7 @@ class Cluster:
 
     def start_hypervisors(self, *, supervised: bool = False) -> None:
         """Start libvirtd on every node. Return when all of them answer."""
-        for node in self.nodes:
-            node.hypervisor.start(wait=False, supervised=supervised)
-        for node in self.nodes:
-            node.hypervisor.await_answer()
+        in_parallel(lambda node: node.hypervisor.start(supervised=supervised), self.nodes)
 
     def add_vm(self, name: str, node: Node | None = None) -> None:
         """Make a VM: its image on the shared storage, its definition on every node that is on. Start it on `node`."""

@@ -213,7 +213,7 @@ class Hypervisor:
         self.node.path(MONITORS).mkdir(exist_ok=True)
         give(self.node.path(MONITORS))
         self.node.run(["sh", "-c", OPEN_KVM], check=False)
-        self._start_virtlogd()
+        self.start_virtlogd()
         environment = {"LIBVIRT_DRIVER_DIR": DRIVERS}
         self.supervised = supervised
         restart = "always" if supervised else "no"
@@ -221,8 +221,8 @@ class Hypervisor:
         if wait:
             self.await_answer()
 
-    def _start_virtlogd(self) -> None:
-        """virtlogd outlives libvirtd, because it holds the pipes of the running VMs."""
+    def start_virtlogd(self) -> None:
+        """Start virtlogd, unless it runs. It outlives libvirtd, because it holds the pipes of the running VMs."""
         if self.node.pid("virtlogd") is None:
             self.node.start("virtlogd", ["virtlogd"])
             wait_for(self.node.path("/run/libvirt/virtlogd-sock").exists, f"virtlogd on {self.node.name} has its socket")

@@ -12,7 +12,7 @@ from typing import Any
 
 from lab.agents import PASSWORD, Power, agent
 from lab.audit import why_answers
-from lab.cluster import Cluster, Conf, plain_conf, wait_for
+from lab.cluster import Cluster, Conf, in_parallel, plain_conf, wait_for
 from lab.dog import Dog
 from lab.machine import SHARED
 from lab.node import Node
@@ -96,6 +96,7 @@ class Vms:
                     node.path(VIRTUAL).touch()
             self.power = self._stack.enter_context(Power(self.cluster))
             self.witness: VmWitness = self._stack.enter_context(self.cluster.vm_witness())
+            in_parallel(lambda node: node.hypervisor.start_virtlogd(), self.cluster.nodes)
             for node in self.cluster.nodes:
                 node.start_all(pull=False)
             wait_for(lambda: all(self.capable(node) for node in self.cluster.nodes), "every node may be given VMs")
