@@ -37,6 +37,8 @@ from lab.texts import NETWORK, plain_conf
 RELEASE = os.environ.get("LAB_RELEASE", "")
 """Another release of Debian than this machine's, such as "trixie". scripts/setup must have run with the same variable."""
 ROOT = CHECKOUT / ".host" / RELEASE / "root"
+TRIXIE = CHECKOUT / ".host/trixie/root"
+"""Debian 13, for tests that need it whatever RELEASE is."""
 INDEX = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "/root/wheels"}
 """pip's environment after `check_out`. A host reaches no package index, so scripts/setup has fetched the files."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

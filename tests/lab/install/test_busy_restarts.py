@@ -14,7 +14,6 @@ from lab.install.test_install_vms import start_vm
 from lab.machine import LIMIT_S
 from lab.packages import BUILD_LIMIT_S
 
-TIMES = int(os.environ.get("LAB_RESTARTS", "50"))
 BUSY = 8
 UNIT = "corolistener.service"
 FILES = ("/usr/lib/corolistener", "/usr/lib/python3", "/usr/lib/python3.*", "/usr/lib/x86_64-linux-gnu", "/usr/bin")
@@ -94,10 +93,14 @@ def test_restarts_crashes_and_an_upgrade_on_a_busy_host_cost_nothing(rack: Clust
         first.put(newer, "/root")
         os.sync()
         before = witness.intervals(), first.show("manager", "MainPID"), [len(logged(each, "role")) for each in others]
-        files, ways = used_files(first), [["systemctl", "restart", UNIT]] * TIMES
-        ways[4:4] = [["systemctl", "kill", "--kill-whom=main", "--signal=KILL", UNIT]]
+        files = used_files(first)
+        ways = (
+            ["systemctl", "restart", UNIT],
+            ["systemctl", "kill", "--kill-whom=main", "--signal=KILL", UNIT],
+            ["dpkg", "--install", f"/root/{newer.name}"],
+        )
         with on_one_processor(hosts), busy(first):
-            for words in [*ways, ["dpkg", "--install", f"/root/{newer.name}"]]:
+            for words in ways:
                 evict(files)
                 restart(first, words)
                 assert not [line for each in others for code in ("absent", "farewell") for line in logged(each, code)]

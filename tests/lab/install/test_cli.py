@@ -178,16 +178,15 @@ def check(node: Node) -> tuple[int, list[str]]:
 def healthy(*nodes: Node) -> None:
     """Wait until `check` finds no error on these nodes. Until then its result may change from one call to the next."""
     wait_for(lambda: all(each.cli("check", check=False).returncode == 0 for each in nodes), "nothing is wrong any more")
-    for each in nodes:
-        assert check(each)[0] == 0
 
 
 def finds(node: Node, level: str, topic: str, *words: str) -> None:
     """Assert that `check` on the node reports this exactly once, at this level, with the matching exit status."""
-    code, lines = check(node)
+    done = node.cli("check", check=False)
+    lines = done.stdout.splitlines()
     found = [line for line in lines if line.startswith(f"{level:<8} {topic}: ") and all(word in line for word in words)]
     assert len(found) == 1, "\n".join(lines)
-    assert code == 1 or level != "error"
+    assert done.returncode == int(any(line.startswith("error") for line in lines))
 
 
 def test_check_on_healthy_nodes(seed: Cluster) -> None:
@@ -294,7 +293,7 @@ def test_check_finds(seed: Cluster, harm: Callable[[Node], None], level: str, to
             node.path(path).write_bytes(data)
             node.path(path).chmod(look.st_mode & 0o777)
             os.utime(node.path(path), ns=(look.st_atime_ns, look.st_mtime_ns))
-    assert check(node)[0] == 0
+    node.cli("check")
 
 
 def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:

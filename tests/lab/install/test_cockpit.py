@@ -12,12 +12,12 @@ from xml.sax.saxutils import escape
 
 import pytest
 
-from lab.agents import PASSWORD, PROGRAM, HostPower, Manner, Power
+from lab.agents import PASSWORD, PROGRAM, HostPower, Power
 from lab.cluster import Cluster, Host, wait_for
 from lab.cockpit import ADDRESS, USER, Cockpit, add_administrator
 from lab.cockpit import PASSWORD as LOGIN
 from lab.hypervisor import domain_xml
-from lab.install.test_install import EXAMPLES, UNSAFE, invitation, status, with_values
+from lab.install.test_install import form_pair
 from lab.install.test_install_vms import running, start_vm
 from lab.install.test_package import exists, install
 from lab.machine import SHARED
@@ -76,11 +76,7 @@ def power(hosts: list[Host], package: Path) -> Iterator[Power]:
     for each in hosts:
         install(each, package)
         add_administrator(each)
-    example = first.path(f"{EXAMPLES}/corolistener.toml")
-    example.write_text(with_values(example.read_text(), **UNSAFE))
-    init = f"corolistener init --yes --name vms --vms qemu:///system --shared-storage {SHARED}"
-    join, token = invitation(first.run(init.split()).stdout)
-    second.run(join, input=token)
+    form_pair(first, second)
     with HostPower(hosts) as switch:
         agent = f"corolistener fence agent add {first.name},{second.name} {PROGRAM} plug={{name}} passwd=- --then off"
         first.run(agent.split(), input=f"{PASSWORD}\n")
@@ -261,8 +257,31 @@ def follow_the_theme(page: Cockpit, shots: Path) -> None:
     await_ground(LIGHT)
 
 
+def go_stale(page: Cockpit, host: Host, other: Host, unit: str, banner: str, shots: Path) -> None:
+    """Freeze a unit. For the browser, a frozen Cockpit is like a host without power: it does not even close the connection."""
+    host.run(["systemctl", "kill", "--signal=STOP", unit])
+    try:
+        page.shows("does not answer", f"Open Cockpit on {other.name}", within=banner)
+        link = page.in_page(f"document.querySelector('{banner} a').href")
+        assert link == f"https://{other.address}:9090/corolistener"
+        assert page.count_visible("[data-action], .verdict.ok, #reports .ok") == 0
+        photograph_both_sizes(page, shots, f"stale-{unit}")
+    finally:
+        host.run(["systemctl", "kill", "--signal=CONT", unit])
+    wait_for(lambda: page.count_visible("[data-action]"), "the buttons are back", every=0.5)
+
+
+def find_the_person_in_the_history(page: Cockpit, host: Host, shots: Path) -> None:
+    """The user has stopped web with its button before."""
+    host.run(["runuser", "-u", USER, "--", "sudo", "-S", "corolistener", "vm", "restart", "dns"], input=f"{LOGIN}\n")
+    open_tab(page, "events")
+    page.shows(f"{USER} at {host.name} asked to stop web", f"{USER} at {host.name} asked to restart dns")
+    page.photograph(shots / "events.png")
+
+
 def outlast_failures(page: Cockpit, first: Host, second: Host, shots: Path) -> None:
     open_tab(page, "")
+    go_stale(page, first, second, "cockpit", "#notice", shots)
     first.run(["systemctl", "restart", "corolistener"])
     first.run(["kill", *servers(first)])
     page.shows("Connecting again", within="#notice")
@@ -311,6 +330,7 @@ def test_everyday_work_needs_no_shell(rack: Cluster, hosts: list[Host], power: P
         assert link == f"https://{second.address}:9090/machines#/vm?name=mail&connection=system"
 
         use_the_buttons_of_a_vm(page, rack, first, second)
+        find_the_person_in_the_history(page, first, shots)
         drain_and_be_refused(page, rack, first, second, shots)
         use_odd_names(page, rack, first)
         outlast_failures(page, first, second, shots)
@@ -334,102 +354,6 @@ def test_everyday_work_needs_no_shell(rack: Cluster, hosts: list[Host], power: P
         page.log_in(administrative=True)
         page.shows(f"live from {first.name}")
     wait_for(lambda: not sockets(first) and not servers(first), "the server has ended with the browser", every=0.5)
-
-
-def test_the_history_names_the_person_behind_cockpit_and_sudo(
-    rack: Cluster, hosts: list[Host], power: Power, shots: Path
-) -> None:
-    first, second = hosts
-    start_vm(rack, second, "web")
-    with Cockpit(first) as page:
-        page.log_in(administrative=True)
-        open_tab(page, "vms")
-        page.shows("web", within="table.vms")
-        page.press(button("stop", "web"))
-        agree(page, "Stop web?")
-        close_report(page, "", "web is off")
-        first.run(["runuser", "-u", USER, "--", "sudo", "-S", "corolistener", "vm", "start", "web"], input=f"{LOGIN}\n")
-        open_tab(page, "events")
-        page.shows(f"{USER} at {first.name} asked to stop web", f"web stopped on {second.name}")
-        page.shows(f"{USER} at {first.name} asked to start web")
-        page.photograph(shots / "events.png")
-
-
-def go_stale(page: Cockpit, host: Host, other: Host, unit: str, banner: str, shots: Path) -> None:
-    """Freeze a unit. For the browser, a frozen Cockpit is like a host without power: it does not even close the connection."""
-    host.run(["systemctl", "kill", "--signal=STOP", unit])
-    try:
-        page.shows("does not answer", f"Open Cockpit on {other.name}", within=banner)
-        link = page.in_page(f"document.querySelector('{banner} a').href")
-        assert link == f"https://{other.address}:9090/corolistener"
-        assert page.count_visible("[data-action], .verdict.ok, #reports .ok") == 0
-        photograph_both_sizes(page, shots, f"stale-{unit}")
-    finally:
-        host.run(["systemctl", "kill", "--signal=CONT", unit])
-    wait_for(lambda: page.count_visible("[data-action]"), "the buttons are back", every=0.5)
-
-
-def photograph_the_night(page: Cockpit, shots: Path, name: str) -> None:
-    """Every page names the unprotected VM."""
-    for tab in ("vms", "incidents", "events", ""):
-        open_tab(page, tab)
-        page.shows("scratch", within="main")
-        wait_for(lambda: "Asking the cluster" not in page.text("main"), "all answers are there", every=0.3)
-        photograph_both_sizes(page, shots, f"{name}-{tab or 'overview'}")
-
-
-def test_the_other_host_shows_the_failover_of_the_master(rack: Cluster, hosts: list[Host], power: Power, shots: Path) -> None:
-    master, other = hosts if status(hosts[0])["master"] == hosts[0].nodeid else reversed(hosts)
-    for name, host in (("web", master), ("db", master), ("mail", other)):
-        start_vm(rack, host, name)
-    start_unprotected_vm(rack, master, "scratch")
-
-    with Cockpit(other) as page:
-        page.log_in(administrative=True)
-        page.shows("master", "web", "db", "not protected", within=f"#node-{master.nodeid}")
-        open_tab(page, "plan")
-        for each in hosts:
-            page.press(f"#node-{each.nodeid}")
-        page.shows("no node would be left")
-        assert "quorum" not in page.text("main")
-        photograph_both_sizes(page, shots, "what-if")
-        open_tab(page, "")
-
-        master.power_off()
-        page.shows("master", "web", "db", "mail", within=f"#node-{other.nodeid}")
-        page.shows(f"{master.name} is off")
-        wait_for(lambda: [rack.storage.counts(name).starts for name in ("web", "db", "mail")] == [2, 2, 1], "the VMs boot")
-        photograph_the_night(page, shots, "night-survivor")
-
-        master.power_on()
-        page.shows("2 of 2")
-        photograph_the_night(page, shots, "morning-survivor")
-
-    with Cockpit(master) as page:
-        page.log_in(administrative=True)
-        page.shows("2 of 2", f"live from {master.name}")
-        photograph_the_night(page, shots, "morning-returned")
-        open_tab(page, "vms")
-        page.press(button("migrate", "web"))
-        agree(page, "Migrate web?")
-        page.shows(f"web runs on {master.name}", within="#reports .ok")
-        go_stale(page, master, other, "cockpit", "#notice", shots)
-
-        power.manner[other.nodeid] = Manner.FAILS
-        other.power_off()
-        page.shows("waiting for proof")
-        page.press(button("restart", "web"))
-        agree(page, "Restart web?")
-        page.shows(f"corolistener fence --confirm {other.name}", within="#reports code")
-        assert "`" not in page.text("#reports")
-        photograph_both_sizes(page, shots, "unconfirmed")
-        page.shows("no proof yet", within="#reports .bad")
-
-        power.manner[other.nodeid] = Manner.WORKS  # this agent has been through a power cycle
-        wait_for(lambda: homes(master) == dict.fromkeys(("web", "db", "mail"), master.name), "the VMs fail over", 120, 0.5)
-        close_report(page, "bad", "Restart: web")
-        open_tab(page, "")
-        go_stale(page, master, other, "corolistener", "#banners", shots)
 
 
 def test_a_removal_takes_the_page_out_of_cockpit(rack: Cluster, package: Path) -> None:

@@ -4,10 +4,10 @@ import pytest
 
 from corolistener.cli.common.libvirt_defaults import QEMU_CONF
 from lab import manual
-from lab.cluster import NETWORK, NETWORK6, Cluster, Host, wait_for
+from lab.cluster import NETWORK6, Cluster, Host, wait_for
 from lab.cockpit import Cockpit, add_administrator
-from lab.install.test_install import found_cluster, install, invitation, members
-from lab.install.test_install_vms import running, start_vm
+from lab.install.test_install import form_pair, found_cluster, install
+from lab.install.test_install_vms import start_vm
 from lab.machine import LIMIT_S, SHARED
 from lab.page import NO_BROWSER
 
@@ -40,6 +40,18 @@ def libvirt_pid(host: Host) -> str:
     return host.show("libvirtd", "MainPID")["MainPID"]
 
 
+def keep_a_job_alive(host: Host, original: bytes) -> None:
+    """While libvirt has a job, `config keygen --tls` leaves its restart to the user."""
+    host.path("/root/backup.xml").write_text("<domainbackup mode='pull'><server name='localhost' port='10809'/></domainbackup>")
+    host.run(["virsh", "backup-begin", "web", "/root/backup.xml"])
+    host.path(QEMU_CONF).write_bytes(original)
+    pid = libvirt_pid(host)
+    assert "`systemctl restart libvirtd`" in host.run(KEYGEN).stderr
+    assert libvirt_pid(host) == pid
+    assert "Backup" in host.run(["virsh", "domjobinfo", "web"]).stdout
+    host.run(["virsh", "domjobabort", "web"])
+
+
 @pytest.mark.quiet(
     *("vm-start-refused operation=migrate", "hypervisor-away", "vm-failed operation=suspend", "vm-not-moved"),
     *("ledger-alone", "disarmed"),
@@ -67,14 +79,7 @@ def test_migrate_needs_no_dns(rack: Cluster, package) -> None:
     first.run(KEYGEN)
     wait_for(lambda: migrate(second, first) == "", "both daemons have found libvirt again", every=1)
 
-    second.run(["corolistener", "leave", "--yes"], timeout=3 * LIMIT_S)
-    first.run(["corolistener", "node", "edit", second.name, "--address", f"{NETWORK}.212"])
-    second.power_off()
-    rack.unplug(second)
-    second.number = 212
-    second.power_on()
-    wait_for(lambda: members(second) == 2, "the host is back", every=1)
-    wait_for(lambda: migrate(first, second) == "", "it takes a VM at its new address", every=1)
+    keep_a_job_alive(first, original)
 
     second.run(["corolistener", "leave", "--remove", "--forget", "--yes"], timeout=3 * LIMIT_S)
     first.run(["corolistener", "leave", "--forget", "--yes"], timeout=3 * LIMIT_S)
@@ -83,64 +88,22 @@ def test_migrate_needs_no_dns(rack: Cluster, package) -> None:
     assert rack.storage.counts("web").starts == 1
 
 
-def test_a_ring_with_ipv6(rack: Cluster, package) -> None:
-    first, second = hosts = rack.add_hosts(2, "vms")
+@pytest.mark.skipif(bool(NO_BROWSER), reason=NO_BROWSER)
+def test_a_vm_that_cockpit_creates_is_protected_in_a_ring_with_ipv6(rack: Cluster, package) -> None:
+    """The first host has pools already. The second is fresh, and has no pool `default`."""
+    first, second = hosts = rack.add_hosts(2, "cockpit")
     for each in hosts:
         install(each, package)
-    init = f"corolistener init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"
-    join, token = invitation(first.run([*init.split(), "--address", f"{NETWORK6}:{first.number}"]).stdout)
-    second.run(join, input=token)
-    start_vm(rack, first, "web")
-    assert migrate(first, second, address=f"[{NETWORK6}:{second.number}]") == ""
-    assert migrate(second, first, "--live --tls", address=f"[{NETWORK6}:{first.number}]") == ""
-
-
-def test_a_job_of_libvirt_is_not_aborted(rack: Cluster, package) -> None:
-    (first,) = hosts = rack.add_hosts(1, "vms")
-    original = first.path(QEMU_CONF).read_bytes()
-    found_cluster(hosts, package, vms=True)
-    start_vm(rack, first, "web")
-    first.path("/root/backup.xml").write_text(
-        "<domainbackup mode='pull'><server name='localhost' port='10809'/></domainbackup>"
-    )
-    first.run(["virsh", "backup-begin", "web", "/root/backup.xml"])
-    first.path(QEMU_CONF).write_bytes(original)
-    pid = libvirt_pid(first)
-    assert "`systemctl restart libvirtd`" in first.run(KEYGEN).stderr
-    assert libvirt_pid(first) == pid
-    assert "Backup" in first.run(["virsh", "domjobinfo", "web"]).stdout
-    assert "web" in running(first)
-
-
-def test_a_new_vm_lands_on_the_share(rack: Cluster, package) -> None:
-    first, second = hosts = rack.add_hosts(2, "everyday")
-    found_cluster(hosts, package, vms=True)
+    form_pair(first, second, "--address", f"{NETWORK6}:{first.number}")
+    add_administrator(first)
     create = "virt-install --connect qemu:///system --os-variant generic --memory 64 --network none --noautoconsole --import"
     first.run(f"{create} --name local --disk size=0.01,format=qcow2".split())  # this makes the usual pool `default`
-    first.run(f"{create} --name readme --disk {SHARED}/readme.qcow2,size=0.01".split())  # and this a pool for the share
+    first.run(f"{create} --name readme --disk {SHARED}/readme.qcow2,size=0.01 --noreboot".split())  # and this one for the share
     commands = [each.replace("/srv/vms", SHARED) for each in manual.commands("vms", "Cockpit")]
-    for each in hosts:
-        for command in commands:
-            each.run(command.split(), check=each is first or command not in commands[:2])
-    first.run(f"{create} --name new --disk size=0.01,format=qcow2".split())  # Cockpit names no pool either
-    assert f"{SHARED}/images/new.qcow2" in first.run(["virsh", "domblklist", "new"]).stdout
-    await_managed(first, "new")
-    assert migrate(first, second, name="new") == ""
-    assert first.run(["virsh", "domstate", "local"]).stdout.strip() == "running"
-
-    second.run(["virsh", "autostart", "new"])
-    wait_for(lambda: not second.run(["virsh", "list", "--autostart", "--name"]).stdout.strip(), "autostart is off again")
-
-
-@pytest.mark.skipif(bool(NO_BROWSER), reason=NO_BROWSER)
-def test_a_vm_that_cockpit_creates_is_protected(rack: Cluster, package) -> None:
-    first, second = hosts = rack.add_hosts(2, "cockpit")
-    found_cluster(hosts, package, vms=True)
-    add_administrator(first)
-    for each in hosts:
-        each.ip("route add default dev vmbr0")  # as on a real host; virt-install takes the bridge of that route
-        for command in manual.commands("vms", "Cockpit")[2:]:  # a fresh host has no pool `default`
-            each.run(command.replace("/srv/vms", SHARED).split())
+    for host, needed in ((first, commands), (second, commands[2:])):
+        host.ip("route add default dev vmbr0")  # as on a real host; virt-install takes the bridge of that route
+        for command in needed:
+            host.run(command.split())
     first.run(["xorrisofs", "-quiet", "-o", f"{SHARED}/installer.iso", "/etc/hostname"])
 
     with Cockpit(first) as page:
@@ -166,3 +129,8 @@ def test_a_vm_that_cockpit_creates_is_protected(rack: Cluster, package) -> None:
         page.press("#migrate-new")
         page.press("#agree")
         page.shows(f"new runs on {second.name}", within="#reports")
+
+    second.run(["virsh", "autostart", "new"])
+    wait_for(lambda: not second.run(["virsh", "list", "--autostart", "--name"]).stdout.strip(), "autostart is off again")
+    assert migrate(second, first, name="new", address=f"[{NETWORK6}:{first.number}]") == ""
+    assert first.run(["virsh", "domstate", "local"]).stdout.strip() == "running"

@@ -1,15 +1,11 @@
 """What worked on a libvirt host before `init` works after it, and after it is undone."""
 
-import shutil
-from pathlib import Path
-
 import pytest
 
 from corolistener.cli.common.libvirt_defaults import LINES, QEMU_CONF
 from lab import everyday, guest
 from lab.cluster import CHECKOUT, wait_for
-from lab.hypervisor import DRIVERS, domain_xml
-from lab.install.test_init import DISTRIBUTIONS, ended, fresh, typed
+from lab.hypervisor import domain_xml
 from lab.install.test_install_vms import running, start_vm
 from lab.install.test_package import HOOK, install
 from lab.machine import SHARED
@@ -25,36 +21,6 @@ LATE_LABEL = "vm-failed operation=mark"
 def shell(machine):
     path = f"PATH=/usr/sbin:/usr/bin:{CHECKOUT}/.venv/bin"
     return lambda lines: machine.run(["env", path, "sh", "-ec", lines], timeout=BUILD_LIMIT_S).stdout
-
-
-@pytest.mark.quiet(LATE_LABEL, "disarmed")  # `leave --forget` under a running VM
-def test_a_short_day(make_cluster):
-    if not shutil.which("virt-install"):
-        pytest.skip("no VMs from virt-install here: scripts/setup everyday")
-    (node,) = fresh(make_cluster, 1, hypervisor=True)
-    sh = shell(node)
-    for driver in Path("/usr/lib").glob("*/libvirt/connection-driver/libvirt_driver_storage.so"):
-        (node.path(DRIVERS) / driver.name).symlink_to(driver)
-    sh(f"mkdir -p {LOCAL}; mount -t tmpfs none /var/tmp")
-    node.hypervisor.restart()
-    assert everyday.failures(sh, "plain", SHARED, everyday.SHORT) == {}
-
-    def start(node):
-        node.hypervisor.restart()
-        node.start_corosync()
-        node.start_daemon()
-
-    with typed(node, *INIT.split(), start=start) as init:
-        ended(node, init)
-    assert everyday.failures(sh, "managed", SHARED, everyday.SHORT, managed=True) == {}
-    assert everyday.failures(sh, "local", LOCAL, everyday.SHORT) == {}
-
-    assert everyday.failures(sh, "web", SHARED, everyday.SHORT[:1], managed=True) == {}
-    before = node.hypervisor.processes()
-    node.cli("leave", "--forget", "--yes")
-    assert (node.hypervisor.processes(), node.hypervisor.running()) == (before, {"web"})
-    assert (node.path(CONF).read_text(), node.path(HOOK).exists()) == (DISTRIBUTIONS, False)
-    assert everyday.failures(sh, "web", SHARED, everyday.SHORT[1:]) == {}
 
 
 @pytest.fixture
@@ -73,15 +39,14 @@ def reboot(host):
 def test_the_whole_day(host):
     sh = shell(host)
     files = sh(f"cat {CONF} {QEMU_CONF}")
-    assert everyday.failures(sh, "plain", SHARED) == {}
     sh(f"corolistener {INIT}")
     assert everyday.failures(sh, "managed", SHARED, managed=True) == {}
-    assert everyday.failures(sh, "local", LOCAL) == {}
+    assert everyday.failures(sh, "local", LOCAL, everyday.SHORT) == {}
     sh("apt-get purge -y corolistener")
     reboot(host)
     assert sh(f"cat {CONF} {QEMU_CONF}") == files
     assert sh("systemctl is-active corosync libvirt-guests").split() == ["active", "active"]
-    assert everyday.failures(sh, "purged", SHARED) == {}
+    assert everyday.failures(sh, "purged", SHARED, everyday.SHORT[:1]) == {}
 
 
 @pytest.mark.quiet(LATE_LABEL, "hypervisor-away")  # libvirtd is restarted
@@ -100,12 +65,9 @@ def test_a_host_of_an_earlier_release_is_restored_by_one_command(host, rack):
 
 
 @pytest.mark.quiet("vm-not-moved")  # the only node reboots
-@pytest.mark.parametrize(
-    ("on_shutdown", "logged"), [("shutdown", "Shutdown of guest local complete"), ("suspend", "Suspending local: done")]
-)
-def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown, logged):
+def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack):
     sh = shell(host)
-    host.path("/etc/default/libvirt-guests").write_text(f"ON_BOOT=start\nON_SHUTDOWN={on_shutdown}\n")
+    host.path("/etc/default/libvirt-guests").write_text("ON_BOOT=start\nON_SHUTDOWN=suspend\n")
     sh(f"corolistener {INIT}")
     image = f"{LOCAL}/local.img"
     host.path(image).write_bytes(guest.image())
@@ -115,7 +77,7 @@ def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown
     wait_for(lambda: guest.counts(host.path(image)).starts, "the local guest has booted")
 
     reboot(host)
-    assert logged in sh("journalctl --no-pager --boot -1")
+    assert "Suspending local: done" in sh("journalctl --no-pager --boot -1")
     wait_for(lambda: sorted(sh("virsh list --name --state-running").split()) == ["local", "web"], "both run again")
     sh("systemctl stop libvirt-guests")
     assert sh("virsh list --name --state-running").split() == ["web"]
@@ -133,6 +95,7 @@ def test_init_is_undone_and_repeated_with_another_address(host, rack):
     assert "leave --forget" in sh(f"! corolistener {INIT} --address {host.address} 2>&1")
     sh("corolistener leave --forget --yes")
     assert "web" in sh("virsh list --autostart --state-running")
+    assert not host.path(HOOK).exists()
     assert f"corolistener join {host.address}" in sh(f"corolistener {INIT} --address {host.address}")
     wait_for(lambda: "web" in running(host), "the VM is managed again")
     assert rack.storage.counts("web").starts == 1

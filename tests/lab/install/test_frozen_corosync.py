@@ -2,8 +2,6 @@
 
 import sys
 
-import pytest
-
 from lab.cluster import wait_for
 from lab.install.test_init import ended, founded, fresh, typed
 from lab.install.test_join_fails import wall
@@ -22,24 +20,28 @@ def test_join_ends(make_cluster):
     n1, n2 = fresh(make_cluster, 2)
     words, token = founded(n1)
     wall(n1, "udp dport 5405")
-    with typed(n2, *words, "--timeout", "60", token=token) as running:
+    with typed(n2, *words, "--timeout", "20", token=token) as running:
         wait_for(lambda: "no quorum yet" in n2.path("/tmp/said").read_text(), "it waits for the quorum")
         n2.pause_corosync()
         assert "corosync does not answer" in ended(n2, running, code=3)
 
 
-@pytest.mark.parametrize("backlog", ["empty", "full"])
-def test_leave_ends_and_forgets_nothing(make_cluster, backlog):
+def test_leave_ends_and_forgets_nothing(make_cluster):
     (node,) = fresh(make_cluster, 1)
     founded(node)
     before = node.corosync_conf
+
+    def unfinished_leave():
+        with typed(node, "leave", "--forget", "--yes", "--timeout", "1") as running:
+            said = ended(node, running, code=3)
+        assert node.corosync_conf == before
+        return said
+
     node.stop_daemon()
     node.pause_corosync()
-    if backlog == "full":
-        node.run([sys.executable, "-c", FILL_BACKLOG])
-    with typed(node, "leave", "--forget", "--yes", "--timeout", "1") as running:
-        assert "corosync does not answer" in ended(node, running, code=3)
-    assert node.corosync_conf == before
+    assert "corosync does not answer" in unfinished_leave()
+    node.run([sys.executable, "-c", FILL_BACKLOG])
+    assert "corosync does not answer" in unfinished_leave()
 
 
 def test_leave_waits_for_a_daemon_that_has_no_socket(make_cluster):

@@ -205,51 +205,15 @@ def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fai
         assert (dry.returncode, dry.stderr) == (real.returncode, real.stderr)
 
 
-def test_a_second_init_fails_without_an_answer(make_cluster):
+def test_a_second_init_names_what_it_does_not_apply_and_fails_without_an_answer(make_cluster):
     (node,) = fresh(make_cluster, 1, hypervisor=True)
     node.hypervisor.stop()
-    with typed(node, *INIT) as running:
-        ended(node, running)
-    code, said = on_terminal(node, "", "init", "--vms", "qemu:///system", "--shared-storage", SHARED)
-    assert (code, "--yes" in said) == (1, True), said
-    assert "qemu:///system" not in node.cli("settings", "show").stdout
-
-
-def test_a_second_init_names_each_option_that_it_does_not_apply(make_cluster):
-    (node,) = fresh(make_cluster, 1)
-    with typed(node, *INIT) as running:
-        ended(node, running)
+    founded(node)
     assert node.cli(*INIT, "--address", node.address, "--timers", "normal", "--dry-run").stderr == ""
     for option in ("--cloud-ip=none", "--device=eth9", "--unit=other", "--hook=/bin/true", "--timers=tuned", "--force"):
         assert f"{option.partition('=')[0]} is not " in node.cli("init", option, "--dry-run").stderr
 
-
-def test_init_on_a_reinstalled_host_names_the_commands_that_join_it(make_cluster):
-    def start(node):  # libvirtd runs already
-        node.start_corosync()
-        node.start_daemon()
-
-    init = ("init", "--yes", "--vms", "test:///default", "--shared-storage", SHARED)
-    n1, n2, other = fresh(make_cluster, 3, hypervisor=True)
-    with typed(n1, *init, start=start) as running:
-        token = ended(n1, running).split()[-1]
-    with typed(n2, "join", n1.address, token=token, start=start) as running:
-        ended(n2, running)
-    n1.power_off()
-    for directory in ("/etc/corolistener", "/var/lib/corolistener", "/var/lib/corosync"):
-        for path in n1.path(directory).rglob("*"):
-            if path.is_file():
-                path.unlink()
-    n1.corosync_conf = DISTRIBUTIONS
-    n1.power_on(start=False)
-
-    refused = n1.cli(*init, check=False)
-    assert refused.returncode == 1
-    assert n1.corosync_conf == DISTRIBUTIONS
-    add, join, _ = (each.split() for each in re.findall("`corolistener (.+?)`", refused.stderr))
-    assert f"on {n2.address}," in refused.stderr
-    with typed(n1, *join, token=n2.cli(*add).stdout.split()[-1], start=start) as running:
-        assert "is a member of cluster" in ended(n1, running)
-    with typed(other, *init, start=start) as running:
-        ended(other, running)
-    assert len(n1.run(["ls", f"{SHARED}/.corolistener"]).stdout.split()) == 2
+    code, said = on_terminal(node, "\x04", "init", "--vms", "qemu:///system", "--shared-storage", SHARED)
+    assert code == 1, said
+    assert "--yes" in said
+    assert "qemu:///system" not in node.cli("settings", "show").stdout

@@ -1,22 +1,29 @@
-"""Three fresh Debian hosts become a cluster by the commands in install.md, and stay one: shutdown, reboot, a fourth host."""
+"""Three fresh Debian hosts become a cluster by the commands in install.md, and stay one under systemd."""
 
 import json
 import re
 import subprocess
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.conftest import NEWER
+from lab.host import cannot
 from lab.machine import LIMIT_S, SHARED
 from lab.packages import BUILD_LIMIT_S
-from lab.stories import PATIENT
+from lab.stories import PATIENT, READ_ONLY
 
 CLOUD_IP = "192.0.2.100"  # as in install.md
 EXAMPLES, CONF = "/usr/share/corolistener/conf", "/etc/corosync/corosync.conf"
 UNSAFE = {"migrate_uri": "qemu+tls://{address}/system?unsafe=1"}  # libvirt cannot see that the lab's storage is shared
+KEEPER = "corolistener-keeper.service"
+DAEMON = "corolistener.service"
+HIDDEN = "[Service]\nInaccessiblePaths=/usr/lib/corolistener\n"
 # Records when the manager was started and stopped last, in ns.
 SERVICE = """
 [Service]
@@ -59,6 +66,20 @@ def members(host: Host) -> int:
     return sum(node["member"] for node in status(host)["nodes"])
 
 
+def pid(host: Host, unit: str) -> str:
+    return host.show(unit, "MainPID")["MainPID"]
+
+
+def keepers(host: Host) -> list[str]:
+    return host.run(["pgrep", "-x", "corokeeper"], check=False).stdout.split()
+
+
+def manager_ended_at(host: Host) -> int:
+    """Return when systemd last saw the manager end, in ns. Its ExecStopPost cannot record that: a kill may end it too."""
+    lines = host.journal("-u", "manager", "--output=short-unix").splitlines()
+    return int(float([line for line in lines if "]: Stopped " in line][-1].split()[0]) * 1e9)
+
+
 def moment(host: Host, event: str) -> int:
     """Return when the manager was `started` or `stopped` on a host, which may be off."""
     return int(host.path(f"/var/lib/manager.{event}").read_text())
@@ -89,29 +110,38 @@ def invitation(said: str) -> tuple[list[str], str]:
     return found[1].split(), f"{found[2]}\n"
 
 
-def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
-    """Type the commands of install.md. Return what `init` has said."""
+def found_cluster(hosts: list[Host], package: Path, vms: bool = False, **values: object) -> str:
+    """Type the commands of install.md, with these values in the settings. Return what `init` has said."""
     build, _, libvirt, _, join, _ = commands()  # test_readme.py types the form without a service
     assert (build, join) == ("scripts/package", "corolistener join 192.0.2.1")
     for each in hosts:
         install(each, package)
         if vms:
             each.run(libvirt.split())
-    return init_and_join(hosts, vms)
+    return init_and_join(hosts, vms, **values)
 
 
-def init_and_join(hosts: list[Host], vms: bool) -> str:
+def init_and_join(hosts: list[Host], vms: bool, **values: object) -> str:
     """Make a cluster of hosts that have the package. Return what `init` has said."""
     *_, join, init_vms = commands()
     first, *others = hosts
     example = first.path(f"{EXAMPLES}/corolistener.toml")
-    example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {})))
+    example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {}), **values))
     said = first.run((init_vms if vms else init_without_vms()).split()).stdout
     words, token = invitation(said)
     assert words == join.replace("192.0.2.1", first.address).split()
     for each in others:
         each.run(words, input=token)
     return said
+
+
+def form_pair(first: Host, second: Host, *options: str) -> None:
+    """Make a cluster for VMs, without a service, of two hosts that have the package. The options are for `init`."""
+    example = first.path(f"{EXAMPLES}/corolistener.toml")
+    example.write_text(with_values(example.read_text(), **UNSAFE))
+    init = f"corolistener init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"
+    join, token = invitation(first.run([*init.split(), *options]).stdout)
+    second.run(join, input=token)
 
 
 def checked(host: Host, command: str = "corolistener check") -> None:
@@ -170,21 +200,145 @@ def joins_while_the_master_dies(host: Host, master: Host, others: list[Host], wo
     wait_for(lambda: len({each.path(CONF).read_text() for each in (*living, master)}) == 1, "all have the same file")
 
 
-def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(rack: Cluster, package: Path) -> None:
+def restart_for_a_setting(hosts: list[Host]) -> None:
+    """`settings set --restart` restarts one daemon after the other, the master's last, and nothing else."""
+    master, other, _ = hosts
+    service = pid(master, "manager")
+    daemons = [pid(each, DAEMON) for each in hosts]
+    other.run(["corolistener", "settings", "set", "store.retention_days=30"])
+    assert [pid(each, DAEMON) for each in hosts] == daemons, "no restart without consent"
+
+    said = other.run(["corolistener", "settings", "set", "store.retention_days=31", "--restart"], timeout=3 * LIMIT_S).stdout
+    *others, last = re.findall(r"restarting the daemon on (\S+)", said)
+    assert sorted(others) == sorted(each.name for each in hosts[1:])
+    assert last == master.name
+    assert {pid(each, DAEMON) for each in hosts}.isdisjoint(daemons)
+    assert pid(master, "manager") == service
+    assert master.holds(CLOUD_IP)
+    assert "no daemon" in other.run(["corolistener", "settings", "restart"]).stdout
+
+
+@pytest.fixture(scope="module")
+def shared_rack(machine_can: None, package: Path) -> Iterator[Cluster]:
+    """Three hosts in a cluster with a service. Each test but the last leaves it as it was, except for the priorities."""
+    if reason := cannot():
+        pytest.skip(f"no hosts here: {reason}")
+    with Cluster(nodes=0, conf="") as rack:
+        found_cluster(rack.add_hosts(3), package, restart_ms=20_000)
+        yield rack
+
+
+@pytest.fixture
+def trio(shared_rack: Cluster) -> list[Host]:
+    """Return the hosts by falling priority, when all are members and the first is master."""
+
+    def ranked() -> list[Host]:
+        hosts = {each.name: each for each in shared_rack.stations}
+        if any(members(each) != 3 for each in hosts.values()):
+            return []
+        nodes = sorted(status(shared_rack.stations[0])["nodes"], key=lambda node: -node["priority"])
+        found = [hosts[node["name"]] for node in nodes]
+        seen = status(found[0])
+        return found if seen["phase"] == "settled" and seen["config"]["rewriting"] == "idle" else []
+
+    return wait_for(ranked, "the cluster is whole", every=0.5)
+
+
+def test_a_stale_node_backs_off_says_why_and_then_fetches_the_file(trio: list[Host]) -> None:
+    """It has missed a change of corosync.conf, and the pull before corosync's start does not work."""
+    first, _, stale = trio
+    stale.run(["systemctl", "stop", "corosync"])
+    first.run(["corolistener", "node", "edit", stale.name, "--priority", "7"])
+    sandbox = stale.path("/etc/systemd/system/corosync.service.d/sandbox.conf")
+    sandbox.parent.mkdir()
+    sandbox.write_text(HIDDEN)
+    stale.run(["sh", "-ec", f"{READ_ONLY}; systemctl daemon-reload; systemctl start --no-block corosync"])
+
+    wait_for(lambda: "3 times in a row: waiting 8 s" in stale.journal("-u", "corosync"), "corosync backs off", every=0.5)
+    wait_for(lambda: "Read-only file system" in stale.journal("-u", DAEMON), "the daemon says why", every=0.5)
+    assert "Read-only file system" not in stale.journal("-u", "corosync"), "the unit's own pull has run"
+
+    stale.run(["mount", "-o", "remount,rw,bind", "/etc/corosync"])
+    wait_for(lambda: members(stale) == 3, "the node is back", every=0.5)
+    assert stale.path(CONF).read_text() == first.path(CONF).read_text()
+    sandbox.unlink()
+    stale.run(["systemctl", "daemon-reload"])
+
+
+def test_cman_tool_changes_votes_and_membership(trio: list[Host]) -> None:
+    first, second, third = trio
+    tool = "/usr/share/corolistener/compat/cman_tool"
+
+    def await_status(line):
+        wait_for(lambda: line in first.run([tool, "status"]).stdout.splitlines(), line, every=0.5)
+
+    first.run([tool, "votes", "-v", "2"])
+    await_status("Node votes: 2")
+    third.run([tool, "leave"])
+    await_status("Nodes: 2")
+    first.run([tool, "expected", "-e", "3"])
+    await_status("Expected votes: 3")
+
+    third.run(["systemd-run", "--unit=typed", "--property=StandardOutput=file:/root/said", tool, "-d", "join"])
+    said = third.path("/root/said")
+    wait_for(lambda: said.exists() and "corosync[" in said.read_text(), "the terminal shows the log", every=0.5)
+    third.run([tool, "-t", "0", "wait"])
+    third.run(["systemctl", "stop", "typed"])
+    assert third.run([tool, "debug", "-d0"]).stdout.count("info") == 3
+    third.run([tool, "join", "-w"])
+    await_status("Nodes: 3")
+
+    first.run([tool, "kill", "-n", second.name])
+    wait_for(lambda: members(first) == 2, "the node has left", every=0.5)
+    second.run([tool, "join", "-w"])
+    await_status("Nodes: 3")
+    first.run([tool, "votes", "-v", "1"])
+    await_status("Node votes: 1")
+
+
+def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(trio: list[Host]) -> None:
+    first, second, _ = trio
+    for each in trio:
+        wait_for(lambda each=each: keepers(each) == [pid(each, KEEPER)], "only systemd's keeper runs")
+
+    ended_first = pid(first, "manager")
+    wait_for(lambda: "corolistener.service" in first.run(["busctl", "list"]).stdout, "the daemon asks the system bus")
+    first.run(["kill", "-KILL", ended_first])
+    wait_for(lambda: pid(first, "manager") not in ("0", ended_first), "the daemon has started the service again")
+    wait_for(lambda: status(first).get("phase") == "settled", "the first host is still master")
+
+    service, killed = pid(first, "manager"), pid(first, KEEPER)
+    first.run(["systemctl", "kill", "--signal=KILL", KEEPER])
+    wait_for(lambda: keepers(first) == [pid(first, KEEPER)] != [killed], "systemd has started the keeper again")
+    first.run(["systemctl", "restart", DAEMON])
+    wait_for(lambda: status(first).get("phase") == "settled", "the next daemon is master")
+    assert pid(first, "manager") == service != "0"
+
+    # No daemon follows, and `let-go` leaves the service to the expected one.
+    first.run(["corolistener", "prepare-restart"])
+    first.run(["systemctl", "stop", DAEMON])
+    assert pid(first, "manager") == service
+    wait_for(lambda: pid(second, "manager") != "0", "the second host runs the service", 2 * LIMIT_S)
+    wait_for(lambda: not first.holds(CLOUD_IP), "the first host has dropped the cloud IP")
+    assert moment(first, "started") < manager_ended_at(first) < moment(second, "started")
+    assert "ending the service" in first.journal("-u", KEEPER)
+    first.run(["systemctl", "start", DAEMON])
+
+
+def test_the_cluster_survives_a_restart_and_a_shutdown_and_grows(shared_rack: Cluster, trio: list[Host], package: Path) -> None:
     """The package's units are used, and not copies of them, which would hide later versions.
 
     When the master is shut down, the next host starts the service after it has stopped on the old one.
     """
-    hosts = rack.add_hosts(3)
-    first, second, third = hosts
-    found_cluster(hosts, package)
-    for each in hosts:
-        assert members(each) == 3
+    first, second, third = trio
+    for each in trio:
         checked(each)
         assert each.show("corolistener", "FragmentPath")["FragmentPath"].startswith(("/lib/", "/usr/lib/"))
     assert first.holds(CLOUD_IP)
     assert first.show("manager", "ActiveState") == {"ActiveState": "active"}
     wait_for(lambda: "master" in first.run(["corolistener", "events"]).stdout, "the history is kept")
+    words, token = invitation(second.run(["corolistener", "init"]).stdout)  # the token must outlast the restart
+    restart_for_a_setting(trio)
 
     boot_id = first.boot_id
     first.run(["systemctl", "poweroff"], check=False)
@@ -197,8 +351,7 @@ def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(r
     assert not first.holds(CLOUD_IP)
     assert first.run(["cat", "/proc/sys/kernel/random/boot_id"]).stdout.strip() not in ("", boot_id)
 
-    (fourth,) = rack.add_hosts(1)
+    (fourth,) = shared_rack.add_hosts(1)
     install(fourth, package)
-    words, token = invitation(second.run(["corolistener", "init"]).stdout)
     refused_for_its_clock(fourth, second, words, token)
     joins_while_the_master_dies(fourth, second, [first, third], words, token)

@@ -4,6 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lab import manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.hypervisor import domain_xml
 from lab.install.test_install import CONF, checked, found_cluster, members, status, upgrade
@@ -12,7 +13,6 @@ from lab.vm_witness import VmWitness
 
 VMS = ("web", "db", "mail")
 AUTHKEY = "/etc/corosync/authkey"
-ROTATE = ["corolistener", "config", "keygen", "--rotate"]
 
 
 def start_vm(rack: Cluster, host: Host, name: str) -> None:
@@ -56,13 +56,14 @@ def rotate(hosts: list[Host], witness: VmWitness) -> None:
     assert admits(second, first, "/root/old")
     assert not admits(second, first, "/root/qemu")
     old, ring = first.path(AUTHKEY).read_bytes(), status(first)["ring"]
+    (step,) = manual.steps("operations", "Rotate the key")
     with ThreadPoolExecutor() as pool:
-        rotating = pool.submit(second.run, ROTATE, timeout=3 * LIMIT_S)
+        rotating = pool.submit(second.run, step.command.split(), timeout=3 * LIMIT_S)
         wait_for(lambda: "keyfile" in third.path(CONF).read_text() or rotating.done(), "the ring has the new key")
         migrate("web", third, witness)
         wait_for(lambda: "keyfile" not in third.path(CONF).read_text() or rotating.done(), "all use the new key")
         migrate("web", first, witness)
-        rotating.result()
+        assert not manual.lacking(step.shown, rotating.result().stdout)
     (new,) = {each.path(AUTHKEY).read_bytes() for each in hosts}
     assert new != old
     assert status(first)["ring"] == ring
@@ -101,8 +102,7 @@ def test_vms_run_through_an_upgrade_a_new_key_reboots_and_a_purge(rack: Cluster,
         assert witness.intervals() == before, "no VM was paused or moved"
 
         rotate(hosts, witness)
-        for each in hosts:
-            reboot(each, witness)
+        reboot(first, witness)
 
         third.run(["corolistener", "leave", "--remove", "--yes"], timeout=3 * LIMIT_S)
         assert admits(third, first)

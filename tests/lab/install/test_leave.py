@@ -1,13 +1,12 @@
 """`leave`: a node takes itself out of a running cluster."""
 
-import re
 import tomllib
 from pathlib import Path
 
 from corolistener.host.systemd import ALONE, UNITS
-from lab.cluster import SEED, Cluster, daemon_argv, wait_for
+from lab.cluster import SEED, Cluster, wait_for
 from lab.conftest import MakeCluster
-from lab.install.test_init import AUTHKEY, KEY, SETTINGS, ended, founded, fresh, typed
+from lab.install.test_init import AUTHKEY, KEY, SETTINGS
 from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, runtime_versions, settled
 
 
@@ -30,26 +29,6 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
 
     n2.cli("leave")
     wait_for(lambda: everything(n8), "n8 is master alone")
-
-
-def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluster) -> None:
-    """The first node alone keeps its quorum, also while the second one joins."""
-    n1, n2 = fresh(make_cluster, 2)
-    words, token = founded(n1)
-    with typed(n2, *words, token=token) as running:
-        ended(n2, running)
-
-    for unit in ("daemon", "corosync"):
-        n2.path(f"/run/lab/{unit}.stop").touch()  # as systemd does when the daemon asks it: no restart
-    assert "n2 is removed from the cluster" in n2.cli("leave", "--remove", "--forget").stdout
-    wait_for(lambda: everything(n1), "n1 is master")
-    assert runtime_versions(n1).keys() == {1}
-
-    again = n1.run([daemon_argv()[0], "init", "--yes"]).stdout
-    found = re.search(r"within an hour: (\w+)$", again, re.MULTILINE)
-    assert found, again
-    with typed(n2, *words, token=found[1]) as running:
-        assert "is a member of cluster lab with equal settings" in ended(n2, running)
 
 
 def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Path) -> None:

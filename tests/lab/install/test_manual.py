@@ -11,9 +11,8 @@ from pathlib import Path
 
 from lab import manual
 from lab.cluster import NETWORK, Cluster, Host, wait_for
-from lab.conftest import NEWER
 from lab.install.test_install import EXAMPLES, UNSAFE, checked, install, invitation, members, status, with_values
-from lab.install.test_install_vms import AUTHKEY, migrate, running, start_vm
+from lab.install.test_install_vms import migrate, running, start_vm
 from lab.typist import Typist
 from lab.vm_witness import VmWitness
 
@@ -68,27 +67,6 @@ def found_a_pair(site: Site) -> None:
     site.typist.type("corolistener join 192.0.2.1", on=second, given=token)
     start_vm(site.rack, second, "web")
     site.whole()
-
-
-def upgrade_and_roll_back(site: Site, newer: Path) -> None:
-    first, second = site.hosts
-    upgrade, wait, look = manual.steps("operations", "Upgrade")
-    former = status(first)["version"]
-    before = site.witness.intervals()
-    for each in site.hosts:
-        site.typist.type("mkdir former && mv corolistener_*.deb former", on=each)
-        each.path(f"/root/corolistener_{NEWER}.deb").write_bytes(newer.read_bytes())
-        site.typist.type(upgrade, on=each)
-        site.typist.type(wait, on=each)
-        assert status(each)["version"] == NEWER
-        if each is first:
-            site.typist.repeat(look)
-    for each in (second, first):
-        for step in manual.steps("operations", "Roll an upgrade back"):
-            site.typist.type(step, on=each, given="y\n")
-        assert status(each)["version"] == former
-    site.whole()
-    assert site.witness.intervals() == before, "the VM was neither paused nor moved"
 
 
 def change_the_address(site: Site) -> None:
@@ -194,26 +172,11 @@ def exit_with_78(site: Site) -> None:
     assert site.witness.starts("web") == 1, "the VM was held"
 
 
-def lose_the_majority_and_replace_a_node(site: Site) -> None:
-    first, second, third = site.hosts
-    second.power_off()
-    third.power_off()
-    until(lambda: not status(first)["quorate"], "the survivor has no quorum")
-    assert "this may be lost" in site.typist.type("corolistener recover --without n2,n3", code=1)
-    site.typist.type("corolistener recover --without n2,n3 --yes")
-    until(lambda: site.witness.running_on("web") == [first.name], "the VM is back")
-    site.reinstall(1)
-    site.admit("Replace a dead node")
-    until(lambda: len(status(first)["ledger"]["without"]) == 1, "the new node has its vote")
-
-
 def take_the_cluster_apart(site: Site) -> None:
-    first = site.hosts[0]
+    first, _, third = site.hosts
     leave, remove = manual.steps("operations", "Remove a node")
-    key = first.path(AUTHKEY).read_bytes()
+    shut_down(third)
     site.typist.type(remove)
-    site.typist.play("operations", "Rotate the key")
-    assert first.path(AUTHKEY).read_bytes() != key
     site.typist.type(leave)
     assert len(status(first)["nodes"]) == 1
     for step in manual.steps("operations", "Undo init")[:2]:
@@ -232,22 +195,16 @@ def pair(rack: Cluster, package: Path) -> Iterator[Site]:
         witness.assert_never_twice()
 
 
-def test_a_pair_is_upgraded_renumbered_and_repaired(rack: Cluster, package: Path, newer: Path) -> None:
-    with pair(rack, package) as site:
-        upgrade_and_roll_back(site, newer)
-        change_the_address(site)
-        confirm_a_death_and_replace_the_node(site)
-
-
-def test_a_pair_grows_shrinks_and_ends(rack: Cluster, package: Path) -> None:
+def test_a_pair_is_repaired_grows_shrinks_and_ends(rack: Cluster, package: Path) -> None:
     with pair(rack, package) as site:
         exit_with_78(site)
+        confirm_a_death_and_replace_the_node(site)
         add_a_node(site)
-        lose_the_majority_and_replace_a_node(site)
         take_the_cluster_apart(site)
 
 
 def test_a_pair_moves_to_another_network_and_parts(rack: Cluster, package: Path) -> None:
     with pair(rack, package) as site:
+        change_the_address(site)
         renumber_both_hosts(site)
         leave_with_both_hosts_in_use(site)

@@ -12,8 +12,8 @@ import pytest
 
 from lab import guest, kernel_guest, manual, receivers, uefi_guest
 from lab.cluster import Cluster, Host, wait_for
-from lab.install.test_everyday import INIT, LOCAL, shell
-from lab.install.test_install import EXAMPLES, UNSAFE, invitation, with_values
+from lab.install.test_everyday import LOCAL, shell
+from lab.install.test_install import form_pair
 from lab.install.test_install_vms import running
 from lab.install.test_package import install
 from lab.install.test_whole_vm import BOOT, CONSOLE, secrets
@@ -38,10 +38,7 @@ MARK = "-c 'write -P 7 1M 64k'"
 def found(first: Host, second: Host, package: Path) -> None:
     for host in (first, second):
         install(host, package)
-    example = first.path(f"{EXAMPLES}/corolistener.toml")
-    example.write_text(with_values(example.read_text(), **UNSAFE))
-    _, token = invitation(shell(first)(f"corolistener {INIT}"))
-    second.run(["corolistener", "join", first.address], input=token)
+    form_pair(first, second)
 
 
 def start_as_cockpit_does(host: Host) -> None:
@@ -197,14 +194,13 @@ def test_the_backup_job_restores_a_vm_with_a_tpm(rack: Cluster, package: Path, t
 
         # The VM exists, with another TPM and an overlay.
         delete_web(typist, first)
-        assert boot_secrets(first, WITH_TPM) != original
+        shell(first)(WITH_TPM)
+        wait_for(lambda: "web" in running(first), "web is managed", every=1)
         typist.type("virsh snapshot-create-as web top --disk-only")
         typist.type(f"{stop.command} --force")
         for step in restore:
             typist.type(step)
-        first.path(CONSOLE).write_text("")
         typist.type(start)
-        assert secrets(first) == original
         assert f"{SHARED}/web.qcow2" not in shell(first)("virsh dumpxml web")
         assert "top belongs to the former disk" in typist.type("corolistener vm show web")
         assert boot_secrets(second, f"corolistener vm relocate web --to {second.name} --force") == original

@@ -1,4 +1,4 @@
-"""The hosts are upgraded one at a time. A VM that was made on Debian 12 fails over to there from Debian 13."""
+"""One host is upgraded as the guide says. A VM that was made on Debian 12 fails over to there from Debian 13."""
 
 import base64
 import gzip
@@ -9,9 +9,10 @@ import pytest
 
 from corolistener.effects.vm.domain_xml import canonical_definition
 from lab import everyday, guest, host, manual
-from lab.cluster import CHECKOUT, Cluster, Host, wait_for
+from lab.cluster import Cluster, Host, wait_for
+from lab.host import TRIXIE
 from lab.install.test_everyday import shell
-from lab.install.test_install import SERVICE, init_and_join, members
+from lab.install.test_install import members
 from lab.install.test_install_vms import running
 from lab.install.test_manual import shut_down
 from lab.install.test_manual_vms import NEW, found
@@ -20,7 +21,6 @@ from lab.typist import Typist
 
 pytestmark = pytest.mark.long
 
-TRIXIE = CHECKOUT / ".host/trixie/root"
 KINDS = {
     "q35": "--machine q35 --vcpus sockets=1,cores=1,threads=1 --graphics vnc --sound default",
     "watchdog": "--machine q35 --watchdog i6300esb,action=poweroff",
@@ -53,7 +53,8 @@ def upgrade_as_the_guide_says(typist: Typist, machine: Host) -> None:
     assert "trixie" in machine.path("/usr/lib/os-release").read_text()
     typist.type(wait)
     typist.type(end)
-    typist.repeat(dry_run)
+    shown = [each.replace("1 of 1 VM", "4 of 4 VMs") for each in dry_run.shown]
+    typist.repeat(manual.Step(dry_run.host, dry_run.command, shown))
 
 
 def try_a_vm_that_13_refuses(typist: Typist) -> None:
@@ -66,42 +67,18 @@ def try_a_vm_that_13_refuses(typist: Typist) -> None:
     typist.type("corolistener vm stop qxl --force && virsh undefine qxl")
 
 
-def test_both_hosts_are_upgraded_under_a_running_vm(rack: Cluster, package: Path) -> None:
-    first, second = rack.add_hosts(2, "everyday")
-    found(first, second, package)
-    image = rack.storage.directory / "web.qcow2"
-    image.write_bytes(guest.image())  # raw in spite of its name, so that the counters can be read
-    with Typist([first, second]) as typist:
-        typist.type(
-            manual.commands("vms", "Protect a VM")[0].replace("1024", "32") + " --machine q35 --graphics vnc --video vga",
-            on=second,
-        )
-        wait_for(lambda: "web" in running(first) and guest.counts(image).starts, "the VM is managed", every=1)
-        upgrade_as_the_guide_says(typist, second)
-        try_a_vm_that_13_refuses(typist)
-        typist.type("corolistener drain n1 && corolistener maintenance n1 off --stay")
-        for machine in (first, second):
-            assert "1 of 1 VM would go" in typist.type("corolistener drain n2 --dry-run", on=machine)
-    with Typist([second, first]) as typist:
-        upgrade_as_the_guide_says(typist, first)
-        typist.type("corolistener drain n1")
-    assert guest.counts(image).starts == 1
-
-
-def test_vms_that_have_been_on_debian_13_boot_on_12(rack: Cluster, package: Path) -> None:
-    (old,) = rack.add_hosts(1, "everyday")
-    (new,) = rack.add_hosts(1, "everyday", TRIXIE)
-    for each in (old, new):
-        each.put(package, "/root")
-        each.path("/etc/systemd/system/manager.service").write_text(SERVICE)
-        shell(each)("dpkg -i /root/*.deb")
-    init_and_join([old, new], vms=True)
+def test_vms_move_to_an_upgraded_host_and_fail_over_to_debian_12(rack: Cluster, package: Path) -> None:
+    old, new = rack.add_hosts(2, "everyday")
+    found(old, new, package)
     image = base64.b64encode(gzip.compress(guest.image())).decode()
     for name, options in KINDS.items():
         start = everyday.START.format(vm=name, directory=SHARED, image=image)
         shell(old)(f"{start}image $at.qcow2; $new --name $vm --import --disk $at.qcow2,cache=none,bus=virtio {options}")
     wait_for(lambda: running(old) == set(KINDS), "the VMs are managed", every=1)
     made = {name: stored_definition(old, name) for name in KINDS}
+    with Typist([old, new]) as typist:
+        upgrade_as_the_guide_says(typist, new)
+        try_a_vm_that_13_refuses(typist)
 
     old.run(["corolistener", "drain", old.name])
     old.run(["corolistener", "maintenance", old.name, "off", "--stay"])

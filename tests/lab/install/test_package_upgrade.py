@@ -4,27 +4,43 @@ import re
 
 from released import trees
 
-from lab import packages
+from lab import manual, packages
 from lab.cluster import wait_for
-from lab.install.test_install import checked, found_cluster, members, status
+from lab.install.test_install import checked, form_pair, found_cluster, members, status
 from lab.install.test_install_vms import migrate, running, start_vm
 from lab.machine import LIMIT_S
+from lab.typist import Typist
 
 VMS = ("web", "db")
 
 
 def test_no_vm_notices_an_upgrade_from_the_last_release(rack, package, package_of):
+    """The commands are those of operations.md. The first host is rolled back once."""
     first, second = hosts = rack.add_hosts(2, "vms")
-    found_cluster(hosts, package_of(trees.last_release()), vms=True)
-    old = status(first)["version"]
-    with rack.vm_witness() as witness:
+    upgrade, wait, look = manual.steps("operations", "Upgrade")
+    for host in hosts:
+        install(host, package_of(trees.last_release()))
+        host.run(["sh", "-c", "cd /root && mkdir former && mv corolistener_*.deb former"])
+        host.put(package, "/root")
+    with Typist(hosts) as typist, rack.vm_witness() as witness:
+        form_pair(first, second)
+        old = status(first)["version"]
         for host, name in zip(hosts, VMS, strict=True):
             start_vm(rack, host, name)
         wait_for(lambda: all(witness.running_on(name) for name in VMS), "the witness sees all VMs")
         before = witness.intervals()
 
+        typist.type(upgrade)
+        typist.type(wait)
+        assert await_installed_version(first) != old
+        typist.repeat(look)
+        for step in manual.steps("operations", "Roll an upgrade back"):
+            typist.type(step, given="y\n")
+        assert await_installed_version(first) == old
+
         for host in hosts:
-            assert upgraded(host, package) != old
+            typist.type(upgrade, on=host)
+            assert await_installed_version(host) != old
         assert witness.intervals() == before, "no VM was paused or moved"
 
         checked(first)
@@ -33,36 +49,14 @@ def test_no_vm_notices_an_upgrade_from_the_last_release(rack, package, package_o
     witness.assert_never_twice()
 
 
-def test_a_release_is_not_skipped_and_the_way_through_it_pauses_no_vm(rack, package, package_of):
-    skipping, last = package_of(trees.last_refused_release()), package_of(trees.oldest_member())
-    first, second = hosts = rack.add_hosts(2, "vms")
-    found_cluster(hosts, skipping, vms=True)
-    with rack.vm_witness() as witness:
-        for host, name in zip(hosts, VMS, strict=True):
-            start_vm(rack, host, name)
-        wait_for(lambda: all(witness.running_on(name) for name in VMS), "the witness sees all VMs")
-        before = witness.intervals()
-
-        assert "this host runs" in refusal_of(first, package)
-        wait_for(lambda: members(first) == 2, "the old daemon is a member")
-        upgraded(first, last)
-        wait_for(lambda: "keeper-replaced" in first.journal("-u", "corolistener"), "that upgrade is complete")
-        assert "another member runs" in refusal_of(first, package)
-        wait_for(lambda: members(first) == 2, "the old daemon is a member")
-        upgraded(second, last)
-        for host in hosts:
-            upgraded(host, package)
-        assert witness.intervals() == before, "no VM was paused or moved"
-        checked(first)
-    witness.assert_never_twice()
-
-
 def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(rack, package, package_of):
+    """db returns to its host when all members have been healthy for `hold_off_s`. That must not happen amid the upgrades."""
     first, second, late = hosts = rack.add_hosts(3, "vms")
     found_cluster(hosts, package_of(trees.last_refused_release()), vms=True)
     with rack.vm_witness() as witness:
         start_vm(rack, first, "web")
         start_vm(rack, late, "db")
+        first.run(["corolistener", "settings", "set", "vms.hold_off_s=3600"])
         late.run(["systemctl", "poweroff"], check=False)
         wait_for(lambda: not late.on, f"{late.name} has shut down", 3 * LIMIT_S)
 
@@ -73,14 +67,16 @@ def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(
         late.power_on()
         wait_for(lambda: status(late)["version"], "the old daemon runs")
         assert "do not stop the daemon" in refusal_of(late, package)
-        upgraded(late, package_of(trees.oldest_member()), hosts=3)
-        upgraded(late, package, hosts=3)
+        for each in (package_of(trees.oldest_member()), package):
+            install(late, each)
+            await_installed_version(late, hosts=3)
         wait_for(lambda: [members(host) for host in hosts] == [3, 3, 3], "all hosts are members")
         assert len({status(host)["version"] for host in hosts}) == 1
         assert witness.intervals() == before, "no VM was paused or moved"
 
         checked(first)
-        migrate("db", late, witness)
+        first.run(["corolistener", "settings", "set", "vms.hold_off_s=1"])
+        wait_for(lambda: witness.running_on("db") == [late.name], "db has returned")
         assert [witness.starts(name) for name in VMS] == [2, 2]
     witness.assert_never_twice()
 
@@ -117,9 +113,8 @@ def install(host, package, check=True):
     return host.run(["apt-get", "install", "-y", f"/root/{package.name}"], timeout=packages.BUILD_LIMIT_S, check=check)
 
 
-def upgraded(host, package, hosts=2):
-    """Return the new version, on which dpkg, the command and the daemon agree. apt would refuse one that sorts lower."""
-    install(host, package)
+def await_installed_version(host, hosts=2):
+    """Return the version, when dpkg, the command and the daemon agree on it, and the host is a member."""
     version = host.run(["dpkg-query", "--show", "--showformat=${Version}", "corolistener"]).stdout.replace("~", ".")
     assert host.run(["corolistener", "--version"]).stdout == f"corolistener {version}\n"
     wait_for(lambda: status(host)["version"] == version and members(host) == hosts, "the new version is a member")

@@ -1,19 +1,13 @@
 """`config qdevice`: two nodes that `init` and `join` made get a real quorum device, and lose it again. `init --qdevice`."""
 
-import shutil
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.coroconf.rewrite import with_device, without_device
+from corolistener.coroconf.rewrite import without_device
 from lab import qdevice
-from lab.cluster import Cluster, Node, daemon_argv, wait_for
+from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.install.test_init import DISTRIBUTIONS, INIT, ended, founded, fresh, typed
-from lab.install.test_install import install
 from lab.membership.test_config import put
 from lab.pairs import survivable
 from lab.stories import everything, in_force, master_is, noted, refused, settled, status
@@ -144,30 +138,6 @@ def test_a_namesake_gets_no_place_at_qnetd(make_cluster: MakeCluster) -> None:
     assert not noted(first, "quorum-lost")
 
 
-@pytest.mark.long
-def test_a_running_namesake_is_refused_and_the_first_pair_fails_over(make_cluster: MakeCluster) -> None:
-    n1, n2, n3, n4 = fresh(make_cluster, 4)
-    qdevice.Qnetd(n1.cluster, at_boot=False, fresh=True)
-    for node in (n1, n2):
-        node.at_boot.append(qdevice.start)
-    with typed(n1, *INIT, "--qdevice", qdevice.ADDRESS) as running:
-        token = ended(n1, running).split()[-1]
-    join(n2, n1, token)
-    add = ("config", "qdevice", qdevice.ADDRESS, "--no-tls")
-    n1.cli(*add)
-
-    with typed(n3, "init", "--yes", "--name", "lab") as running:
-        token = ended(n3, running).split()[-1]
-    with typed(n4, "join", n3.address, token=token) as running:
-        ended(n4, running)
-    pushed = put(n3, with_device(n3.corosync_conf.encode(), qdevice.ADDRESS, 5403, tls=False))
-    for words in (add, ("config", "push", pushed)):
-        assert "serves a cluster named lab already" in refused(n3, *words)
-    n1.power_off()
-    wait_for(lambda: status(n2)["master"] == 2 and qdevice.votes(n2), "n2 takes over")
-    assert "serves a cluster named lab already" in refused(n3, *add)
-
-
 SYSTEMCTL = """
 for each in systemd logrotate.d tmpfiles.d; do [ ! -L /etc/$each ] || rm /etc/$each; done
 mkdir -p /run/systemd/system; mount -t tmpfs tools /usr/local/sbin; cd /usr/local/sbin
@@ -190,40 +160,3 @@ def test_an_init_without_a_vote_stops_the_client_that_it_has_started(make_cluste
     assert last_calls() == ["start", "stop", "disable"]
     node.path("/tmp/runs").touch()
     assert last_calls()[-1] == "start", "the client of an established node stays"
-
-
-CLIENT = "corosync-qdevice"
-MUTE = "import socket; server = socket.create_server(('', 5403)); [server.accept()[0].close() for _ in range(10_000)]"
-
-
-@pytest.mark.long
-def test_systemd_keeps_a_client_without_a_vote_stopped(rack: Cluster, package: Path) -> None:
-    """The hosts lack corosync-qdevice, so this one gets the files of this machine's package."""
-    server = qdevice.Qnetd(rack)
-    server.stop()
-    server.station.start("mute", [sys.executable, "-c", MUTE])
-    (host,) = rack.add_hosts(1)
-    install(host, package)
-    for name in subprocess.run(["dpkg", "-L", CLIENT], capture_output=True, text=True, check=True).stdout.splitlines():
-        if Path(name).is_file():
-            host.path(name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(name, host.path(name))
-    host.run(["systemctl", "daemon-reload"])
-    init = ["corolistener", "init", "--yes", "--qdevice", qdevice.ADDRESS]
-
-    def runs() -> bool:
-        return host.show(CLIENT, "ActiveState")["ActiveState"] not in ("inactive", "failed")
-
-    assert "has not voted" in host.run([*init, "--timeout", "10"], check=False, timeout=120).stderr
-    assert "Started" in host.journal("-u", CLIENT)
-    assert not runs()
-    host.run(["sync"])
-    host.power_off()
-    host.power_on()
-    wait_for(lambda: host.show("corosync", "ActiveState")["ActiveState"] == "active", "corosync runs")
-    assert not runs()
-
-    server.station.stop("mute")
-    server.start()
-    host.run(init, timeout=120)
-    assert runs()

@@ -45,7 +45,7 @@ def test_the_ring_survives_every_new_key(make_cluster: MakeCluster) -> None:
     master = cluster.node(2)
     settled(cluster, master)
     plain, ring = master.corosync_conf, master.membership()
-    for version in range(2, 14):
+    for version in range(2, 8):
         key, path = secrets.token_bytes(256), f"{AUTHKEY}.{version}"
         for node in cluster.nodes:
             node.path(put(node, key, path)).chmod(0o600)

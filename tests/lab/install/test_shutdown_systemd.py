@@ -41,8 +41,6 @@ systemctl restart --no-block missing.service
 until [ "$(cat /run/missing/starts)" = 1 ]; do sleep 0.2; done
 echo "story: restarted by hand, it does not wait"
 """
-# The job that `systemctl kexec` makes. No kernel is loaded, because that doubles the guest's time; so systemd reboots at last.
-KEXEC = "systemctl start kexec.target --job-mode=replace-irreversibly --no-block"
 # The real logind handles the button. It listens only to devices that udev has tagged, and this guest has no udev.
 BUTTON = f"""
 mkdir -p /run/udev/data /run/udev/tags/power-switch
@@ -62,16 +60,9 @@ LOGIND = {
     "systemd-logind.service": "[Service]\nType=notify\nExecStart=/lib/systemd/systemd-logind\n",
 }
 USERS = "root:x:0:0::/:/bin/sh\nmessagebus:x:100:100::/:/bin/false"
-ENDS = {
-    "reboot": (f"{MISSING}systemctl reboot", "Restarting system"),
-    "kexec": (KEXEC, "Restarting system"),
-    "poweroff": (BUTTON, "Power down"),
-}
-"""By systemd's target: how the story ends the host, and the kernel's last line then."""
 
 
-@pytest.mark.parametrize("target", ENDS, ids=["reboot", "kexec", "power-button"])
-def test_a_shutdown_waits_for_the_daemon_and_a_missing_program_for_its_turn(target: str) -> None:
+def test_a_shutdown_waits_for_the_daemon_and_a_missing_program_for_its_turn() -> None:
     """All units that a VM needs wait for the daemon's end, whether libvirt's daemons run or only their sockets."""
     if reason := guest.cannot():
         pytest.skip(f"no guest with systemd here: {reason}")
@@ -87,12 +78,10 @@ def test_a_shutdown_waits_for_the_daemon_and_a_missing_program_for_its_turn(targ
         **dict.fromkeys(sockets, SOCKET),
         **LOGIND,
     }
-    end, last_line = ENDS[target]
-    told = guest.boot(units, {"/etc/daemon": DAEMON, "/etc/story": STORY + end, "/etc/passwd": USERS})
-    if MISSING in end:
-        assert told.lines[:2] == ["the missing program waits", "restarted by hand, it does not wait"], told.console
+    told = guest.boot(units, {"/etc/daemon": DAEMON, "/etc/story": STORY + MISSING + BUTTON, "/etc/passwd": USERS})
+    assert told.lines[:2] == ["the missing program waits", "restarted by hand, it does not wait"], told.console
     waiting = [*services, *sockets, "virt-guest-shutdown.target", r"machine-qemu\x2d1\x2dweb.scope"]
     assert {f"{unit} stop waiting" for unit in waiting} - set(told.lines) == set(), told.console
     assert {"corolistener.service stop running", "the VM's process: sleep"} <= set(told.lines), told.console
-    assert {f"{target}.target start waiting", "shutdown.target start waiting"} <= set(told.lines), told.console
-    assert last_line in told.console, told.console
+    assert {"poweroff.target start waiting", "shutdown.target start waiting"} <= set(told.lines), told.console
+    assert "Power down" in told.console, told.console

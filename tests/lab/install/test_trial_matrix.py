@@ -4,8 +4,8 @@ import json
 
 from lab.cluster import wait_for
 from lab.host import RELEASE
-from lab.install.test_everyday import INIT, shell
-from lab.install.test_install import invitation, members
+from lab.install.test_everyday import shell
+from lab.install.test_install import form_pair, members
 from lab.install.test_install_vms import running
 from lab.install.test_package import install
 from lab.machine import SHARED, poll
@@ -33,11 +33,9 @@ DEFINITIONS = {
     ),
 }
 LACKS = {
-    "nothing": "",
-    "ovmf": "/usr/share/OVMF /usr/share/ovmf /usr/share/qemu/firmware",
-    "swtpm": "/usr/bin/swtpm",
+    "ovmf, swtpm and modules": "/usr/share/OVMF /usr/share/ovmf /usr/share/qemu/firmware /usr/bin/swtpm"
+    " /usr/lib/*/qemu/hw-display-*.so $(find /usr/lib/*/qemu -name '*spice*')",
     "roms": "$(find /usr/share/qemu /usr/lib/ipxe -name 'efi-*.rom') /usr/share/seabios/vgabios-*",
-    "modules": "/usr/lib/*/qemu/hw-display-*.so $(find /usr/lib/*/qemu -name '*spice*')",
     "seabios": "/usr/share/seabios",
 }
 if not RELEASE:  # Debian 13 has SPICE in a package of its own, which the hosts lack
@@ -66,13 +64,6 @@ def restore(host):
     shell(host)("tar -xPmf /root/removed.tar")
 
 
-def form_cluster(first, second, package):
-    for host in (first, second):
-        install(host, package)
-    _, token = invitation(shell(first)(f"corolistener {INIT}"))
-    second.run(["corolistener", "join", first.address], input=token)
-
-
 def prepare(host, prefix):
     for name, text in DEFINITIONS.items():
         host.path(f"/root/{name}.xml").write_text(text.replace("NAME", prefix + name))
@@ -84,12 +75,28 @@ def agrees(lost, spare, down):
     return found is not None and found.keys() == down
 
 
+def make_the_last_attempt(first, second):
+    """A host whose trial start has failed still tries a failover, and tries again when it has the package."""
+    for name in DEFINITIONS.keys() - {"tpm"}:
+        shell(first)(f"virsh destroy {name}")
+    remove(second, "/usr/bin/swtpm")
+    wait_for(lambda: "unsupported configuration: TPM" in shell(second)("corolistener status || :"), "status warns", every=1)
+    first.power_off()
+    wait_for(lambda: members(second) == 1, "the host is lost")
+    shell(second)(f"corolistener fence --confirm {first.name}")
+    wait_for(lambda: "vm-given-up" in second.journal("-u", "corolistener"), "the last attempt is made", every=1)
+    restore(second)
+    wait_for(lambda: "tpm" in running(second), "the VM starts once the package is there", 180, 1)
+
+
 def test_plan_and_a_real_start_agree(rack, package):
     """The real starts are on a twin of the second host, outside the cluster."""
     first, second, twin = rack.add_hosts(3, "everyday")
     for host in (first, second, twin):
         shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
-    form_cluster(first, second, package)
+    for host in (first, second):
+        install(host, package)
+    form_pair(first, second)
     prepare(first, "")
     prepare(twin, "twin-")
     for name in DEFINITIONS:
@@ -105,23 +112,8 @@ def test_plan_and_a_real_start_agree(rack, package):
         if not poll(lambda down=down: agrees(first, second, down), 60, 1):
             disagreeing.append(lack)
         print(f"without {lack}: no start: {sorted(down)}; plan: {planned(second, first)}")
-        assert bool(down) == bool(paths)
+        assert set() < down < DEFINITIONS.keys()
         for host in (second, twin):
             restore(host)
     assert disagreeing == []
-
-
-def test_a_host_without_the_package_still_makes_the_last_attempt(rack, package):
-    first, second = rack.add_hosts(2, "everyday")
-    remove(second, LACKS["swtpm"])
-    form_cluster(first, second, package)
-    first.path("/root/tpm.xml").write_text(DEFINITIONS["tpm"].replace("NAME", "tpm"))
-    shell(first)(f"truncate -s 1M {SHARED}/tpm.img; virsh define /root/tpm.xml; virsh start tpm")
-    warning = "no other node has a successful trial start (unsupported configuration: TPM"
-    wait_for(lambda: warning in shell(second)("corolistener status || :"), "status warns", every=1)
-    first.power_off()
-    wait_for(lambda: members(second) == 1, "the host is lost")
-    shell(second)(f"corolistener fence --confirm {first.name}")
-    wait_for(lambda: "vm-given-up" in second.journal("-u", "corolistener"), "the last attempt is made", every=1)
-    restore(second)
-    wait_for(lambda: "tpm" in running(second), "the VM starts once the package is there", 180, 1)
+    make_the_last_attempt(first, second)

@@ -50,8 +50,22 @@ def readme_commands(first: Host) -> tuple[str, str]:
     return init.replace("/srv/vms", SHARED), join.replace("192.0.2.1", first.address)
 
 
+def apply_a_setting_beside_a_dead_node(alive: Host, dead: Host) -> None:
+    dead.power_off()
+    wait_for(lambda: members(alive) == 1 and status(alive)["quorate"], "the other host goes on")
+    typed(alive, f"corolistener fence --confirm {dead.name}")
+    wait_for(lambda: status(alive)["ledger"]["committed"] and status(alive)["config"]["rewriting"] == "idle", "all is at rest")
+    repeated(alive, f"corolistener join {dead.address}")
+
+    (advice,) = re.findall("to apply .*`(.*)`", typed(alive, "corolistener settings set store.retention_days=30"))
+    typed(alive, advice)
+    wait_for(lambda: members(alive) == 1 and "web" in running(alive), "the daemon is back")
+    assert "to apply" not in typed(alive, "corolistener settings show")
+    assert "vm-suspended" not in alive.path("/var/log/corolistener.log").read_text()
+
+
 def test_the_set_up_is_interrupted_repeated_and_begun_anew(rack: Cluster, package: Path) -> None:
-    first, second, third = hosts = rack.add_hosts(3, "vms")
+    first, second = hosts = rack.add_hosts(2, "vms")
     for each in hosts:
         install(each, package)
     init, join = readme_commands(first)
@@ -61,11 +75,10 @@ def test_the_set_up_is_interrupted_repeated_and_begun_anew(rack: Cluster, packag
     _, token = invitation(repeated(first, init))
     second.run(["sh", "-c", KILLED, "sh", *shlex.split(join)], input=token)
     assert "was interrupted" in typed(second, join)
-    typed(third, f"{join} --vms none", token)
     start_vm(rack, first, "web")
     wait_for(lambda: "web" in running(second), "the VM is managed")
 
-    for host, command in ((first, init), (second, join), (third, f"{join} --vms none")):
+    for host, command in ((first, init), (second, join)):
         said = repeated(host, command)
         assert "no file is changed" in said
         assert not re.search("is not applied|certificate|hook", said)
@@ -75,44 +88,16 @@ def test_the_set_up_is_interrupted_repeated_and_begun_anew(rack: Cluster, packag
         ("hooks install", 0, "already"),
         ("import --yes", 0, "nothing to do"),
         ("votes 1", 0, "nothing to change"),
-        ("expected 3", 0, "nothing to change"),
         (f"node add {second.address}", 1, "a member already"),
         ("settings unset vms.tolerate", 0, "nothing to change"),
     ):
         assert words in repeated(first, f"corolistener {command}", code)
 
-    for host in (third, second):
-        typed(host, "corolistener leave --remove --forget --yes")
-        assert "in no cluster" in repeated(host, "corolistener leave --remove --forget --yes", code=1)
+    typed(second, "corolistener leave --remove --forget --yes")
+    assert "in no cluster" in repeated(second, "corolistener leave --remove --forget --yes", code=1)
     typed(first, "corolistener leave --forget --yes")
     assert "in no cluster" in repeated(first, "corolistener leave --forget --yes", code=2)
     typed(second, join, invitation(typed(first, init))[1])
     wait_for(lambda: "web" in running(second), "the new cluster manages the VM")
+    apply_a_setting_beside_a_dead_node(first, second)
     assert rack.storage.counts("web").starts == 1
-
-
-@pytest.mark.parametrize("count", [2, 3])
-def test_a_setting_is_applied_as_advised_while_a_node_is_dead(rack: Cluster, package: Path, count: int) -> None:
-    *alive, dead = hosts = rack.add_hosts(count, "vms")
-    first = alive[0]
-    for each in hosts:
-        install(each, package)
-    init, join = readme_commands(first)
-    _, token = invitation(typed(first, init))
-    for each in hosts[1:]:
-        typed(each, join, token)
-    start_vm(rack, first, "web")
-    wait_for(lambda: "web" in running(dead), "the VM is managed")
-    dead.power_off()
-    wait_for(lambda: members(first) == len(alive) and status(first)["quorate"], "the others go on")
-    typed(first, f"corolistener fence --confirm {dead.name}")
-    wait_for(lambda: status(first)["ledger"]["committed"] and status(first)["config"]["rewriting"] == "idle", "all is at rest")
-    repeated(first, f"corolistener join {dead.address}")
-
-    (advice,) = re.findall("to apply .*`(.*)`", typed(first, "corolistener settings set store.retention_days=30"))
-    for each in alive:
-        typed(each, advice)
-        wait_for(lambda host=each: members(host) == len(alive) and "web" in running(host), "the daemon is back")
-    assert "to apply" not in typed(first, "corolistener settings show")
-    assert rack.storage.counts("web").starts == 1
-    assert "vm-suspended" not in first.path("/var/log/corolistener.log").read_text()

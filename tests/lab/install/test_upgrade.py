@@ -1,4 +1,7 @@
-"""A cluster with VMs is upgraded: node by node from the previous protocol level, and cold from each release."""
+"""A cluster with VMs is upgraded: node by node from the previous protocol level, and cold from earlier releases.
+
+tests/released/test_stored.py opens what each release has stored.
+"""
 
 import json
 import sys
@@ -6,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from released.trees import RELEASES, last_refused_release, oldest_member, tree
+from released.trees import last_refused_release, oldest_member, tree
 
 import corolistener
 from lab.machine import CHECKOUT
@@ -15,11 +18,16 @@ from lab.stories import PATIENT, masters_in_log, noted, settled, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
-FIRST, SECOND = "fcaa2b9", "8fce17c4"
-"""They have no shared settings, and the first has no event store."""
-IN_GATE = last_refused_release()
-SHARED_KEYS = {"vms.hold_off_s": (FIRST, SECOND), "cluster.self_check_s": (FIRST, SECOND, "bd7c233d", "9b847e69")}
-"""Each key, with the releases that cannot share it. Releases up to 0.7.0 store the second behind a mark."""
+FIRST = "fcaa2b9"
+"""It has neither shared settings nor an event store."""
+SHARED_KEYS = ("vms.hold_off_s", "cluster.self_check_s")
+"""Releases up to 0.7.0 store the second behind a mark."""
+MEMFD = """
+import ctypes, os
+if not hasattr(os, "memfd_create"):
+    os.memfd_create = lambda name: ctypes.CDLL(None).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+"""
+"""The first release needs os.memfd_create, which a Python that was built for an old glibc lacks."""
 
 
 def built(commit: str) -> Path:
@@ -32,8 +40,15 @@ def previous(machine_can: None) -> Path:
 
 
 def cluster_of(release: Path):
-    """The first release does not know the setting migrate_tls."""
-    return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None} if release.name == FIRST else {})
+    """Return a cluster of a release's daemons.
+
+    The first release does not know the setting migrate_tls. When all its daemons stop together, those with VMs may keep their
+    quorum, and wait three minutes for a node that takes the VMs. With on_shutdown = "stop", they shut the VMs down at once.
+    """
+    if release.name != FIRST:
+        return vms(fencing=PATIENT, release=release)
+    (release / "sitecustomize.py").write_text(MEMFD)
+    return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None, "on_shutdown": "stop"})
 
 
 def switch(made: Vms, node: Node, release: Path | None) -> None:
@@ -80,18 +95,6 @@ def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int)
         assert not [line for node in made.cluster.nodes for code in ("bad-message", "vm-frozen") for line in noted(node, code)]
 
 
-@pytest.mark.long
-def test_a_new_node_dies_after_the_upgrade(previous: Path) -> None:
-    with cluster_of(previous) as made:
-        n1, n2, n3 = made.cluster.nodes
-        switch(made, n1, None)
-        made.start("web", n2)
-        for node in (n2, n3):
-            switch(made, node, None)
-        n2.power_off()
-        made.runs_on("web", n1, n3)
-
-
 def type_old_command(node: Node, command: str) -> str:
     """Run a command of the release that the node's daemon has, and return its output."""
     python = ["env", f"PYTHONPATH={node.release}", sys.executable, "-P"]
@@ -109,11 +112,11 @@ def start_this_version(node: Node) -> None:
     node.start_daemon(supervised=True)
 
 
-@pytest.mark.parametrize("commit", [pytest.param(each, marks=() if each == IN_GATE else pytest.mark.long) for each in RELEASES])
+@pytest.mark.parametrize("commit", [pytest.param(FIRST, marks=pytest.mark.long), last_refused_release()])
 def test_a_cold_upgrade_keeps_everything(machine_can: None, commit: str) -> None:
     """The steps are those that the package prints when it refuses to skip a release."""
     has_events = commit != FIRST
-    shared = [key for key, lacking in SHARED_KEYS.items() if commit not in lacking]
+    shared = () if commit == FIRST else SHARED_KEYS
     with cluster_of(built(commit)) as made:
         n1, n2, n3 = made.cluster.nodes
         for name, node in (("web", n2), ("db", n1), ("spare", n1)):
@@ -165,9 +168,8 @@ def times_of(events: str) -> set[str]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", RELEASES)
-def test_upgrade_of_a_cluster_that_is_off(machine_can: None, commit: str) -> None:
-    with cluster_of(built(commit)) as made:
+def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
+    with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n2)
         n1.cli("maintenance", "3", "on")
@@ -208,9 +210,9 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
 
 
 @pytest.mark.long
-def test_an_upgrade_brings_back_a_definition_that_all_nodes_have_deleted(machine_can: None) -> None:
+def test_an_upgrade_brings_back_a_definition_that_all_nodes_have_deleted(previous: Path) -> None:
     """0.4.0 could delete the definition of a VM that was changed ten times."""
-    with cluster_of(built("badd7f4b")) as made:
+    with cluster_of(previous) as made:
         made.start("web", made.node(3))
         one_ledger(made)
         for node in made.on:

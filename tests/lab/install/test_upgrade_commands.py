@@ -5,8 +5,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from released.trees import oldest_member, tree
+from released.trees import oldest_member
 
+from lab.install.test_upgrade import built, switch
 from lab.machine import CHECKOUT
 from lab.node import Node
 from lab.stories import PATIENT
@@ -15,10 +16,6 @@ from lab.vm_stories import vms
 pytestmark = pytest.mark.long
 READING = ("-l", "status", "vm list", "vm show web", "node list", "plan --lose 1", "config log")
 CLIENT = "from corolistener.client import connect; print(connect().status()['ledger']['committed'])"
-
-
-def source(commit: str) -> Path:
-    return tree(commit) or pytest.skip(f"this checkout has no history with {commit}")
 
 
 def operate(node: Node, commands: Path, to: int) -> None:
@@ -36,18 +33,19 @@ def operate(node: Node, commands: Path, to: int) -> None:
     assert json.loads(typed("vm show web --json"))["node"] == to
 
 
-def test_these_commands_with_the_daemons_of_the_previous_release(machine_can: None) -> None:
-    with vms(fencing=PATIENT, release=source(oldest_member())) as made:
-        n1, n2, _ = made.cluster.nodes
+def test_commands_and_daemons_of_two_releases_work_together(machine_can: None) -> None:
+    """At the end, a VM that the previous release has adopted fails over."""
+    previous = built(oldest_member())
+    with vms(fencing=PATIENT, release=previous) as made:
+        n1, n2, n3 = made.cluster.nodes
         made.start("web", n1)
         operate(n2, CHECKOUT, 2)
         assert all(n2.cli("why", *about.split()).stdout for about in ("master", "vm web", "node 1"))
         assert "Traceback" not in n2.cli("check", check=False).stderr
         assert n2.cli("nodes").stdout
 
-
-def test_the_commands_of_the_previous_release_with_these_daemons(machine_can: None) -> None:
-    with vms(fencing=PATIENT) as made:
-        n1, n2, _ = made.cluster.nodes
-        made.start("web", n1)
-        operate(n2, source(oldest_member()), 2)
+        for node in (n1, n2, n3):
+            switch(made, node, None)
+        operate(n2, previous, 3)
+        n3.power_off()
+        made.runs_on("web", n1, n2)

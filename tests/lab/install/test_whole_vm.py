@@ -1,4 +1,7 @@
-"""A Linux guest from virt-install, with UEFI, a TPM and a volume of a pool, is drained and fails over with all that it had."""
+"""A Linux guest from virt-install, with UEFI, a TPM and a volume of a pool, is drained and fails over with all that it had.
+
+The hosts have Debian 13, because libvirt 9 has no internal snapshots of a UEFI guest, and cannot revert to an external one.
+"""
 
 import re
 
@@ -6,8 +9,9 @@ import pytest
 
 from lab import kernel_guest, uefi_guest
 from lab.cluster import wait_for
-from lab.install.test_everyday import INIT, shell
-from lab.install.test_install import EXAMPLES, UNSAFE, invitation, members, with_values
+from lab.host import TRIXIE
+from lab.install.test_everyday import shell
+from lab.install.test_install import form_pair, members
 from lab.install.test_install_vms import running
 from lab.install.test_package import install
 from lab.machine import SHARED
@@ -40,15 +44,14 @@ def await_records(host):
 def test_a_guest_keeps_all_that_it_had(rack, package):
     if reason := kernel_guest.cannot():
         pytest.skip(f"no guest here: {reason}")
-    first, second = rack.add_hosts(2, "everyday")
+    if not TRIXIE.with_name("everyday").exists():
+        pytest.skip("needs hosts of both releases: scripts/setup hosts, also with LAB_RELEASE=trixie")
+    first, second = rack.add_hosts(2, "everyday", TRIXIE)
     uefi_guest.build(rack.storage.directory)
     for host in (first, second):
         install(host, package)
         shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
-    example = first.path(f"{EXAMPLES}/corolistener.toml")
-    example.write_text(with_values(example.read_text(), **UNSAFE))
-    _, token = invitation(shell(first)(f"corolistener {INIT}"))
-    second.run(["corolistener", "join", first.address], input=token)
+    form_pair(first, second)
 
     shell(first)(CREATE)
     variable, tpm = secrets(first)
@@ -74,8 +77,6 @@ def test_a_guest_keeps_all_that_it_had(rack, package):
     shell(second)("virsh checkpoint-delete web monday --metadata; virsh checkpoint-create-as web tuesday")
     shell(second)(BACKUP.format("tuesday"))
 
-    # libvirt 9 has no internal snapshots of a UEFI guest, and cannot revert to an external one.
-    if int(shell(second)("virsh --version").partition(".")[0]) >= 10:
-        shell(second)("corolistener vm stop web --force; virsh checkpoint-delete web tuesday --metadata")
-        shell(second)(f"virsh snapshot-revert web before; : >{CONSOLE}; corolistener vm start web")
-        assert secrets(second) == (variable, tpm)
+    shell(second)("corolistener vm stop web --force; virsh checkpoint-delete web tuesday --metadata")
+    shell(second)(f"virsh snapshot-revert web before; : >{CONSOLE}; corolistener vm start web")
+    assert secrets(second) == (variable, tpm)
