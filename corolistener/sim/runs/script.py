@@ -1,9 +1,9 @@
 """The language of stories (scenario files): commands for a simulated cluster, and the expected output of its nodes.
 
 A story is a text file. It begins with comment lines that explain its purpose, followed by blocks. A block has commands, a line
-`----`, and the nodes' log entries and actions since the previous block, one per line. Identical output of several nodes within
-100 ms is merged into one line. An action's result is shown only if the action failed. The command `show` prints the current
-state.
+`----`, and the nodes' log entries and actions since the previous block, one per line. A block without `----`, such as the boot,
+has no expected output. Identical output of several nodes within 100 ms is merged into one line. An action's result is shown
+only if the action failed. The command `show` prints the current state.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -133,7 +133,9 @@ def play_and_format_story(story: Story) -> str:
     teller = Teller()
     parts = ["\n".join(story.reason)]
     for block in story.blocks:
-        parts.append("\n".join([*block.commands, "----", *teller.play(block.commands)]))
+        output = teller.play(block.commands)
+        shown_lines = ["----", *output] if block.expects else []
+        parts.append("\n".join([*block.commands, *shown_lines]))
     return "\n\n".join(parts) + "\n"
 
 
