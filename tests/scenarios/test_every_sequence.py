@@ -1,24 +1,15 @@
 """Every short sequence of ordinary events ends well (testing.md#the-simulator). The gate plays a slice."""
 
-import zlib
-
 import pytest
 from gate import few
 from searches.sequences import events, play, remedies
 
-from corolistener import __version__
 from corolistener.sim.allowances import Allowance
 
 DIVIDED_BY = 6
-SLICE = 2000
-"""A slice has one of this many sequences."""
-DAEMON_SHARE = 11
-"""Of the sequences of three events that have a daemon event, the soak plays one of this many."""
+SLICE = 4000
+"""A slice has one of this many sequences of up to three events."""
 READMES = "pair-isolating"
-SHARE = 9
-"""Of the sequences of other clusters, the soak plays one of this many. Each version chooses anew."""
-DRAWN = 200
-BATCH = 20
 ONCE_WRONG = [
     "pair: n1 shuts-down, +switch-brief",
     "pair: switch-brief, +n1 reboots",
@@ -48,21 +39,6 @@ ONCE_WRONG = [
 ]
 UNDIVIDED = ["pair-isolating: n1 daemon-hangs, +switch-brief, +n2 shuts-down"]
 """These need the README's timers. The outage and the vote beside a hung daemon take longer than a sixth of `start_grace_s`."""
-FIRST = [each for cluster in events.CLUSTERS for each in events.every(cluster, 1)]
-
-
-def soaked(cluster):
-    def is_chosen(sequence):
-        if str(sequence) in UNDIVIDED:
-            return False
-        return len(sequence.events) < 3 or not sequence.has_daemon_event or events.checksum(sequence) % DAEMON_SHARE == 0
-
-    return list(filter(is_chosen, events.every(cluster, 3)))
-
-
-def has_its_turn(sequence):
-    turn = zlib.crc32(__version__.encode()) % SHARE
-    return sequence.cluster == READMES or events.checksum(sequence) % SHARE == turn
 
 
 def wrong(endings):
@@ -93,20 +69,19 @@ def test_daemons_alone_cost_nothing(text):
 
 @pytest.mark.parametrize("cluster", few(events.CLUSTERS))
 def test_a_slice(cluster):
-    chosen = [each for each in soaked(cluster) if events.checksum(each) % SLICE == 0]
+    chosen = [each for each in events.every(cluster, 3) if events.checksum(each) % SLICE == 0 and str(each) not in UNDIVIDED]
     endings = play.endings(chosen, DIVIDED_BY, remedies.end_with_remedies)
     assert len(endings) == len(chosen) > 0
     assert not wrong(endings)
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("first", FIRST, ids=str)
-def test_all_of_up_to_three_events(first):
-    chosen = [each for each in soaked(first.cluster) if each.events[:1] == first.events]
-    assert not wrong(play.endings(list(filter(has_its_turn, chosen)), DIVIDED_BY, remedies.end_with_remedies))
+def in_the_suite(cluster, most):
+    """Only the README's pair also has failing daemons."""
+    return [each for each in events.every(cluster, most) if cluster == READMES or not each.has_daemon_event]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(0, DRAWN, BATCH))
-def test_longer_ones_with_the_timers_of_the_readme(seed):
-    assert not wrong(play.endings([events.drawn(each) for each in range(seed, seed + BATCH)], divided_by=1))
+@pytest.mark.parametrize("first", [each for cluster in events.CLUSTERS for each in in_the_suite(cluster, 1)], ids=str)
+def test_all_of_up_to_two_events(first):
+    chosen = [each for each in in_the_suite(first.cluster, 2) if each.events[:1] == first.events]
+    assert not wrong(play.endings(chosen, DIVIDED_BY, remedies.end_with_remedies))

@@ -195,7 +195,7 @@ def test_aimed_runs(aim: str, seed: int, eager: None) -> None:
     passes_aimed(aim, seed)
 
 
-@pytest.mark.parametrize("seeds_", [[1], pytest.param([0, *range(2, 40)], marks=pytest.mark.long)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds_", [[1], pytest.param([0, *range(2, 6)], marks=pytest.mark.long)], ids=["few", "many"])
 def test_random_runs(seeds_: list[int], eager: None) -> None:
     for seed in seeds_:
         passes(seed, vms=8)

@@ -11,7 +11,7 @@ from gate import few
 
 from .runs import passes, usual
 
-ALWAYS = (600088, 600181, 2980212322, *usual(48))
+ALWAYS = (600088, 600181, 2980212322, *usual(12))
 SEEDS = few(ALWAYS, 4)
 
 

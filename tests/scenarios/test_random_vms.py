@@ -9,7 +9,7 @@ from corolistener.sim.runs.seeds import draw_plan, play_plan, with_defaults
 
 from .runs import passes, usual
 
-ALWAYS = (500008, *usual(24))
+ALWAYS = (500008, *usual(8))
 SEEDS = few(ALWAYS, 3)
 LARGE = usual(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""

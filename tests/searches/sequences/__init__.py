@@ -7,7 +7,5 @@ begins as master. `events` and `daemons` have what can happen.
 An event waits until the cluster is quiet, or is *hasty* (`+`), and comes 3 s after the one before. Sequences of two events are
 played at both paces, and longer ones at a pace that their checksum chooses. Hosts may stay off.
 
-The soak plays all sequences of up to three events on the README's pair, but only one in eleven of those with three events and a
-failing daemon. Of the other clusters it plays a ninth, which the version number chooses. There, the long timeouts are a sixth
-of the README's. It also plays 200 drawn sequences of four to six events with the README's timers.
+The tests play those of up to two events, with a sixth of the README's long timeouts. scripts/sequences plays longer ones.
 """
