@@ -31,7 +31,7 @@ def test_a_permit_wakes_the_handler(machine):
     os.mkfifo(pipe)
     with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)) as handler:
         machine.do("permit")
-        assert select.select([handler], [], [], 0)[0]
+        assert select.select([handler], [], [], 30)[0]  # the end comes late if a child has inherited the writer before its exec
     assert not pipe.exists()
 
 
