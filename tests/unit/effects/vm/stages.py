@@ -107,8 +107,6 @@ class Listener:
 class Stage(ABC):
     """The common interface of the test setups. `vm` returns a startable VM. The `..._by_hand` methods simulate a user."""
 
-    crashes = True
-
     def __init__(self) -> None:
         self.told = Listener()
         self._tickets = iter(range(1, 1 << 30))
@@ -293,8 +291,6 @@ class Libvirt(Stage):
 
 class Pretended(Libvirt):
     """libvirt's test hypervisor, which lives in this process as long as the user's connection is open."""
-
-    crashes = False
 
     def __init__(self, **options: Any) -> None:
         super().__init__("test:///default", "/srv/shared", **options)

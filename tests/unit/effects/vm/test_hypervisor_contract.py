@@ -91,9 +91,9 @@ def test_whether_a_user_ended_it(stage: Stage) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.parametrize("stage", ["simulated", "qemu"], indirect=True)
 def test_a_crash_is_nobodys_will(stage: Stage) -> None:
-    if not stage.crashes:
-        pytest.skip("libvirt's test hypervisor lets nothing crash")
+    """libvirt's test hypervisor lets nothing crash."""
 
     async def story() -> None:
         async with opened(stage):
