@@ -3,7 +3,8 @@
 An entry of STORIES is a file of tests/lab without `test_`, alone or with the names of tests.
 A parameter can still be marked `long`.
 
-`python tests/gate.py pure|nodes` prints the files of that part, so that `scripts/test` collects no others.
+`python tests/gate.py unit|simulator|lab` prints the files of that part's first tests, so that no others are collected.
+`python tests/gate.py debian-13` prints the tests that also run there.
 """
 
 import functools
@@ -45,36 +46,39 @@ STORIES = {
     "database": ["database_hook the_primary_moves_in_order_and_loses_nothing"],
     "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade a_cold_upgrade_keeps_everything"],
     "a daemon that is too old": ["too_old a_downgraded_node_is_named_and_joins_after_its_upgrade"],
+    "the demo": ["scripts the_tutorial_shows_what_happens mistakes_cost_one_line"],
     "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
 }
-PURE = (
-    "confchange/test_majority.py",
-    "core/configuration",
-    "core/disk",
-    "core/fencing",
-    "core/ledger",
-    "core/mastership",
-    "core/membership",
-    "core/mirrors",
-    "core/model",
-    "core/recovery",
-    "core/vms",
-    "coroconf",
-    "engine",
-    "released/test_messages.py",
-    "scenarios/test_checkers_bite.py",
-    "scenarios/test_stories.py",
-    "tables",
-    "test_owners.py",
-    "test_rooms.py",
-    "test_tidy.py",
-    "wire/test_ring.py",
-    "wire/test_rows.py",
-    "wire/test_values.py",
-)
+PURE = {
+    "unit": (
+        "project/test_owners.py",
+        "project/test_rooms.py",
+        "project/test_tidy.py",
+        "released/test_messages.py",
+        "unit/confchange/test_majority.py",
+        "unit/core/configuration",
+        "unit/core/disk",
+        "unit/core/fencing",
+        "unit/core/ledger",
+        "unit/core/mastership",
+        "unit/core/membership",
+        "unit/core/mirrors",
+        "unit/core/model",
+        "unit/core/recovery",
+        "unit/core/vms",
+        "unit/coroconf",
+        "unit/engine",
+        "unit/tables",
+        "unit/wire/test_ring.py",
+        "unit/wire/test_rows.py",
+        "unit/wire/test_values.py",
+    ),
+    "simulator": ("scenarios/test_checkers_bite.py", "scenarios/test_stories.py"),
+}
 """The other tests of `scripts/test`. They need only `scripts/setup tools`. Of the stories, it plays each folder's shortest."""
 SLOW_STORIES = set((TESTS / "scenarios/slow-stories").read_text().split())
-"""These simulate minutes, and are left to the release check and the soak."""
+"""These simulate minutes, and are `long`."""
+ON_DEBIAN_13 = ("lab/install/test_readme.py",)
 
 
 def _named(stories: dict[str, list[str]]) -> set[tuple[str, str]]:
@@ -126,13 +130,15 @@ def is_first(item: pytest.Function) -> bool:
     if path == Path("scenarios/test_stories.py"):
         story = item.callspec.params["path"]
         return story == _shortest_story(story.parent)
-    return f"{path}/".startswith(tuple(f"{each}/" for each in PURE))
+    return f"{path}/".startswith(tuple(f"{each}/" for files in PURE.values() for each in files))
 
 
 def files_of(part: str) -> list[Path]:
-    """Return the files and folders that hold the tests of the part `pure` or `nodes`."""
-    if part == "pure":
-        return [TESTS / each for each in PURE]
+    """Return the files and folders that hold the first tests of this part, or the tests for Debian 13."""
+    if part in PURE:
+        return [TESTS / each for each in PURE[part]]
+    if part == "debian-13":
+        return [TESTS / each for each in ON_DEBIAN_13]
     return [path for file, _ in sorted(IN_FIRST) for path in TESTS.glob(f"lab/*/{file}")]
 
 

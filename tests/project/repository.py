@@ -1,7 +1,6 @@
 """A temporary repository with the real scripts for tests and releases, and three tiny tests in place of the project's."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -9,7 +8,6 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 SOURCE = "corolistener/__init__.py"
-RESULTS = "tests/soak/results/unit.txt"
 FILES = (
     ".ci/run",
     "scripts/privileged",
@@ -25,27 +23,17 @@ FILES = (
 )
 PARTS = f"""
 export PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
-micromamba() {{ :; }}
-part_unit() {{ setup && {sys.executable} -m pytest -v -ra --rootdir=. tests/unit "$@"; }}
-part_gate() {{ part_unit; }}
-part_package() {{ set -e; ${{PACKAGE:-}}; echo built; }}
-part_nodes() {{ part_unit; }}
-part_lint() {{ ${{LINT:-}}; }}
-part_pure() {{ ${{PURE:-}}; }}
-for part in types stories scenarios wheel lab recipe faults newest upgrades oldest; do eval "part_$part() {{ :; }}"; done
-part_sequences() {{ eval "${{SEQUENCES:-}}"; }}
+part_lab() {{ setup && {sys.executable} -m pytest -v -ra --rootdir=. tests/lab "$@"; }}
+for part in lint unit simulator sabotages hosts rack versions; do
+    eval "part_$part() {{ eval \\"\\${{${{part^^}}:-}}\\"; }}"
+done
 """
 TEST = """
 import os, pytest
 def test_{0}():
     exec(os.environ.get("{0}", ""))
 """
-"""The variable `a` is the body of test_a."""
-
-
-def played(output: str) -> str:
-    """Return the letters of the tests that ran, in order."""
-    return "".join(re.findall(r"(?m)^tests/unit/\S+::test_(\w) [A-Z]", output))
+"""The variable `a` is the body of test_a, in the part `lab`. The variable RACK is the body of the part `rack`, and so on."""
 
 
 class Repository:
@@ -56,17 +44,15 @@ class Repository:
         for name in FILES:
             (path / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(TOP / name, path / name)
-        shutil.copytree(TOP / "tests/soak", path / "tests/soak", ignore=shutil.ignore_patterns("results"))
         self.write("scripts/setup", '#!/bin/sh\nexit "${SETUP:-0}"\n')
         self.write("scripts/privileged", '#!/bin/sh\necho "$UNABLE"\n[ -z "$UNABLE" ]\n')
         self.write(SOURCE, '__version__ = "0.1.1.dev0"\n')
         self.write("CHANGELOG.md", "## Unreleased\n\n- New.\n\n## 0.1.0\n\n- Old.\n")
-        script = self.read("scripts/test").replace("\nmode=parts", PARTS + "mode=parts")
+        script = self.read("scripts/test").replace("\nunable=", PARTS + "unable=")
         # At idle priority, a part could wait for minutes beside other tests.
         self.write("scripts/test", script.replace("chrt --idle 0 ", "").replace("echo 19", "echo 0"))
-        self.write("tests/conftest.py", 'pytest_plugins = ["soak.plugin"]\n')
         for name in "abc":
-            self.write(f"tests/unit/test_{name}.py", TEST.format(name))
+            self.write(f"tests/lab/test_{name}.py", TEST.format(name))
         self.git("init", "-q", "-b", "main")
         self.commit()
 
@@ -95,7 +81,7 @@ class Repository:
         return (self.path / name).read_text(encoding="utf-8")
 
     def write(self, name: str, text: str) -> None:
-        (self.path / name).parent.mkdir(exist_ok=True)
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
         (self.path / name).write_text(text, encoding="utf-8")
 
     def state(self) -> tuple[str, str, str]:

@@ -3,7 +3,6 @@
 import os
 import re
 import subprocess
-from pathlib import Path
 
 import pytest
 from gate import FIRST_STORIES, GUESTS, IN_GATE, SLOW_STORIES, TESTS, files_of
@@ -11,7 +10,7 @@ from sabotages.test_sabotages import ROWS
 
 from project.repository import TOP, Repository
 
-LAB = Path(__file__).with_name("lab")
+LAB = TESTS / "lab"
 
 
 def test_every_story_of_the_gate_exists():
@@ -21,8 +20,8 @@ def test_every_story_of_the_gate_exists():
 
 
 def test_the_first_part_exists():
-    assert [path for path in files_of("pure") if not path.exists()] == []
-    assert len(files_of("nodes")) == len(FIRST_STORIES)
+    assert [path for path in (*files_of("unit"), *files_of("simulator")) if not path.exists()] == []
+    assert len(files_of("lab")) == len(FIRST_STORIES)
 
 
 def test_the_slow_stories_exist_and_no_sabotage_needs_one():
@@ -39,13 +38,13 @@ def parts(verdict, done):
     return re.findall(rf"(?m)^(\w+) +{verdict} in", done.stdout)
 
 
-def test_the_gate_runs_each_part_once(repository):
+def test_the_gate_runs_the_first_tests_and_then_the_rest(repository):
     done = repository.run(".ci/run", CI="true")
     assert done.returncode == 0
-    assert parts("passed", done) == ["lint", "pure", "nodes", "types", "unit", "scenarios", "wheel", "lab"]
+    assert parts("passed", done) == ["lint", "unit", "simulator", "lab", "lint", "unit", "simulator", "sabotages", "lab"]
 
 
-@pytest.mark.parametrize(("failing", "later"), [("lint", "nodes"), ("pure", "types")])
+@pytest.mark.parametrize(("failing", "later"), [("lint", "lab"), ("simulator", "sabotages")])
 def test_the_gate_ends_at_the_first_failing_part(repository, failing, later):
     done = repository.run(".ci/run", **{failing.upper(): "false"})
     assert done.returncode == 1
@@ -59,9 +58,44 @@ def test_the_gate_ends_at_the_first_failing_part(repository, failing, later):
 def test_without_real_nodes_the_part_is_skipped_and_ci_fails(repository, machine):
     done = repository.run("scripts/test", **machine)
     assert done.returncode == 0
-    assert parts("skipped", done) == ["nodes"]
+    assert parts("skipped", done) == ["lab"]
     assert "a reason" in done.stdout.partition("== summary")[2]
     assert repository.run(".ci/run", CI="true", **machine).returncode == 3
+
+
+def test_all_leaves_out_the_parts_that_have_passed_on_this_commit(repository):
+    assert repository.run("scripts/test", "lab").returncode == 0
+    done = repository.run("scripts/test", "all", HOSTS="false")
+    assert done.returncode == 1
+    assert parts("passed", done) == ["lint", "unit", "simulator", "sabotages", "rack", "versions"]
+    assert parts("passed", repository.run("scripts/test", "all")) == ["hosts"]
+    assert repository.run("scripts/test", "all", HOSTS="false").returncode == 0
+
+    repository.git("commit", "--allow-empty", "-m", "more work")
+    assert len(parts("passed", repository.run("scripts/test", "all"))) == 8
+
+
+@pytest.mark.parametrize(
+    ("words", "variables"),
+    [
+        (["rest"], {}),
+        (["lab", "-k", "test_a"], {}),
+        (["lab"], {"PYTEST_ADDOPTS": "-k test_a"}),
+        (["lab"], {"a": "pytest.skip('no browser')"}),
+        (["lab"], {"a": "open('new.txt', 'w').close()"}),
+    ],
+    ids=["the gate", "arguments", "a variable", "a skip", "an edit"],
+)
+def test_less_than_the_whole_part_on_the_commit_does_not_count(repository, words, variables):
+    repository.run("scripts/test", *words, **variables)
+    repository.git("clean", "--force")
+    assert "lab" in parts("passed", repository.run("scripts/test", "all"))
+
+
+def test_a_later_failure_takes_a_pass_back(repository):
+    assert repository.run("scripts/test", "rack").returncode == 0
+    assert repository.run("scripts/test", "rack", RACK="false").returncode == 1
+    assert "rack" in parts("passed", repository.run("scripts/test", "all"))
 
 
 def test_without_real_nodes_the_demo_is_simulated_and_says_so():

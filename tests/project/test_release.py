@@ -8,7 +8,7 @@ from bench import headlines
 from packaging.version import Version
 
 import corolistener
-from project.repository import RESULTS, SOURCE, TOP, Repository
+from project.repository import SOURCE, TOP, Repository
 
 
 @pytest.fixture
@@ -28,8 +28,7 @@ def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     status, said = repository.release("0.2.0")
     assert status == 0, said
     released = repository.git("rev-parse", "--short=8", "main~")
-    assert f"the release check of 0.2.0, commit {released}" in said
-    assert re.search(r"(?m)^unit +has not run$", said)
+    assert re.search(r"(?m)^rack +passed in", said)
     assert repository.git("describe", released) == "v0.2.0"
     assert re.match(r"## Unreleased\n\n## 0.2.0 - [\d-]{10}\n\n- New.", repository.git("show", "v0.2.0:CHANGELOG.md"))
     assert repository.git("show", "v0.2.0:debian/changelog").startswith("corolistener (0.2.0) unstable;")
@@ -112,36 +111,36 @@ def test_changes_that_are_not_committed_are_refused(repository):
     assert refused(repository) == "scripts/release: commit or remove these changes first:\n?? new.txt\n"
 
 
+ONLY_IN_THE_GATE = "[ $scope = whole ] || "
+
+
 @pytest.mark.parametrize(
-    "variables", [{"b": "assert False"}, {"PACKAGE": "false"}, {"SEQUENCES": "false"}, {"SEQUENCES": "kill -KILL $$"}], ids=str
+    "variables",
+    [
+        {"b": "assert False"},
+        {"a": "pytest.skip('no lab here: needs root')"},
+        {"VERSIONS": "false"},
+        {"VERSIONS": "kill -KILL $$"},
+        {"VERSIONS": 'ln -s /dev/null "$dir/versions.verdict"; false'},
+        {"LINT": ONLY_IN_THE_GATE + "false"},
+    ],
+    ids=["a failure", "a skip", "the last part", "a kill", "a full disk", "the new version"],
 )
-def test_a_check_that_fails_releases_nothing(repository, variables):
-    assert "the release check has not passed" in refused(repository, **variables)
+def test_tests_that_do_not_pass_release_nothing(repository, variables):
+    assert "has not passed" in refused(repository, **variables)
 
 
-def test_a_failure_that_a_full_disk_cannot_record_releases_nothing(repository):
-    lose_the_verdict = 'ln -s /dev/null "$dir/sequences.verdict"; false'
-    assert "the release check has not passed" in refused(repository, SEQUENCES=lose_the_verdict)
+def test_a_part_that_has_passed_on_the_commit_is_not_repeated(repository):
+    assert repository.run("scripts/test", "rack").returncode == 0
+    assert repository.release("0.2.0", RACK="false")[0] == 0
 
 
-def test_a_run_without_real_nodes_or_micromamba_does_not_count(repository):
-    (rpm,) = re.findall(r'skip\("(.*micromamba.*)"\)', (TOP / "tests/lab/install/test_rpm.py").read_text())
-    for reason in ("no lab here: needs root", "this checkout lacks the release", rpm):
-        assert reason in refused(repository, a=f"pytest.skip({reason!r})")
-    assert repository.release("0.2.0", a="pytest.skip('no browser')")[0] == 0
-
-
-def test_a_known_failure_of_the_soak_blocks_a_release(repository):
-    repository.write(RESULTS, "FAILED 0123abcd 1.0 tests/unit/test_a.py::test_a\n")
-    repository.commit()
-    assert "FAILED at 0123abcd" in refused(repository)
-
-
-def test_an_edit_during_the_check_is_kept_and_not_released(repository):
+@pytest.mark.parametrize("when", [{"RACK": "echo mine >>.gitignore"}, {"LINT": ONLY_IN_THE_GATE + "echo mine >>.gitignore"}])
+def test_an_edit_during_the_tests_is_kept_and_not_released(repository, when):
     commit = repository.state()[0]
-    status, said = repository.release("0.2.0", SEQUENCES="echo mine >>.gitignore")
+    status, said = repository.release("0.2.0", **when)
     assert status == 1
-    assert "has changed during the check" in said
+    assert "has changed during the tests" in said
     assert repository.state() == (commit, "", "## main\n M .gitignore")
 
 
