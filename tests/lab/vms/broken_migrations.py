@@ -3,29 +3,38 @@
 Only the guest judges: it must always read what it has written, and must write again after the repair.
 """
 
+import argparse
 import contextlib
 import math
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from corolistener.client import ClientError, connect_to_read
-from corolistener.wire.control.frames import RUN_DIRECTORY
 from lab import guest
 from lab.agents import Manner, agent
-from lab.cluster import Cluster
+from lab.cluster import Cluster, cannot
 from lab.disk import SharedDisk
+from lab.disk import cannot as cannot_share
 from lab.hypervisor import domain_xml
 from lab.machine import CHECKOUT, LabError, poll
 from lab.node import Node, daemon_argv
 from lab.vm_stories import Vms, vms
 from lab.vms import breaker, proofreader
+from lab.vms.common import (
+    CALM,
+    fetch_vms,
+    sees_room_everywhere,
+)
+from lab.vms.migrations import (
+    FENCING,
+    await_label,
+)
 from lab.vms.test_last_answer import URI
-from lab.vms.test_user_migrations import FENCING, TIMERS, await_label
 from lab.waiting import wait_for
 
 LUN = "/dev/shm/lun"
@@ -148,13 +157,8 @@ class Run:
 
 def _sees_rest(node: Node, host: Node) -> bool:
     """Return whether the node's daemon sees the VM at rest on `host`, and room on all nodes."""
-    try:
-        with connect_to_read(str(node.path(RUN_DIRECTORY))) as daemon:
-            answer = daemon.request("vms")
-    except ClientError:
-        return False
-    rows = [(vm["state"], vm["node"], vm["to"]) for vm in answer["vms"]]
-    return rows == [("running", host.nodeid, None)] and all(each["takes"] and each["memory_mib"] for each in answer["nodes"])
+    rows = [(vm["state"], vm["node"], vm["to"]) for vm in fetch_vms(node)["vms"]]
+    return rows == [("running", host.nodeid, None)] and sees_room_everywhere(node)
 
 
 @contextlib.contextmanager
@@ -174,10 +178,30 @@ def running(directory: Path, seed: int, product: Path | None = None) -> Iterator
     fencing = FENCING | {"agent": [agent(1, 2, 3, then="on")]}
     with (
         SharedDisk(directory, faults=False) as disk,
-        vms(verdict=False, timers=TIMERS, fencing=fencing, vms=settings, before=furnish, release=product) as made,
+        vms(verdict=False, timers=CALM, fencing=fencing, vms=settings, before=furnish, release=product) as made,
     ):
         made.witness.stop()
         disk.put(0, proofreader.image())
         run = Run(made, disk.file, seed)
         run.start_vm()
         yield run
+
+
+def main() -> None:
+    """Each seed plays four breaks on a new cluster. A seed does not fix how races end. A boot of the guest is no failure."""
+    parser = argparse.ArgumentParser(prog="scripts/break-migrations", description=__doc__, epilog=main.__doc__)
+    parser.add_argument("seeds", nargs="*", type=int, default=range(ROUND), help=f"default: 0 to {ROUND - 1}, which play all")
+    parser.add_argument("--product", type=Path, help="let the daemons run this copy of the code, which must not be in /tmp")
+    options = parser.parse_args()
+    if why := cannot() or cannot_share():
+        parser.error(f"no lab here: {why}")
+    product = options.product.resolve() if options.product else None
+    for seed in options.seeds:
+        print(f"seed {seed}", flush=True)
+        with tempfile.TemporaryDirectory() as directory, running(Path(directory), seed, product) as run:
+            for each in drawn(seed):
+                run.play(each)
+
+
+if __name__ == "__main__":
+    main()

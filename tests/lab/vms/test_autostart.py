@@ -4,6 +4,7 @@ import sys
 
 import pytest
 
+from corolistener.effects.vm.autostart import URGENT_S
 from lab.hypervisor import domain_xml
 from lab.install.test_everyday import shell
 from lab.machine import SHARED
@@ -85,7 +86,12 @@ def test_what_has_failed_at_boot_is_started_once(machine_can):
         virsh("pool-destroy vms; net-destroy lan")
         node.path("/run/corolistener/autostart-pools").unlink()  # as after an upgrade from 0.4.1
         restart_daemon(node)
-        stays(lambda: not virsh("pool-list --name; net-list --name").split(), "what the user has stopped stays so", 8, every=2)
+        stays(
+            lambda: not virsh("pool-list --name; net-list --name").split(),
+            "what the user has stopped stays so",
+            URGENT_S + 1,
+            every=1,
+        )
 
 
 @pytest.mark.long
@@ -102,7 +108,8 @@ def test_a_pool_whose_server_is_away_does_not_cost_the_node_its_hypervisor(machi
         node.path("/run/more/iscsiadm").write_text(ISCSIADM)
         shell(node)("chmod +x /run/more/iscsiadm; mount -t overlay -o lowerdir=/run/more:/usr/bin overlay /usr/bin")
         losses = noted(node, "hypervisor-away")
-        stays(lambda: noted(node, "hypervisor-away") == losses, "libvirt answers a whole round of checks", 85, every=2)
+        stays(lambda: noted(node, "hypervisor-away") == losses, "libvirt answers", 2 * URGENT_S + 1, every=1)
+        assert not node.path("/run/asked").exists(), "libvirt would keep the pool locked"
 
         node.start("portal", [sys.executable, "-c", PORTAL])
         wait_for(node.path("/run/asked").exists, "libvirt logs in")

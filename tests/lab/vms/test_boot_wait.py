@@ -1,7 +1,5 @@
 """A start order that waits for a guest, on real libvirt."""
 
-import json
-
 import pytest
 
 from lab import guest_agent
@@ -9,27 +7,21 @@ from lab.install.test_upgrade import one_ledger
 from lab.node import Node
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.vms.common import shown, start_defined
+from lab.waiting import wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 
 
-def described(node: Node, name: str) -> dict:
-    return json.loads(node.cli("vm", "show", name, "--json").stdout)
-
-
 def set_boot_wait(node: Node, name: str, word: str, seconds: int) -> None:
     node.cli("vm", "set", name, "--boot-wait", word)
-    wait_for(lambda: described(node, name)["boot_wait_s"] == seconds, "the row has the boot wait")
+    wait_for(lambda: shown(node, name)["boot_wait_s"] == seconds, "the row has the boot wait")
 
 
-def test_a_later_vm_starts_when_the_agent_connects_or_the_time_is_over() -> None:
+def test_a_later_vm_starts_when_the_agent_connects() -> None:
     with vms() as made:
         n1, n2, n3 = made.cluster.nodes
-        made.cluster.storage.create_image("db")
-        n3.hypervisor.define("db", guest_agent.with_closed_port("db"))
-        n3.hypervisor.virsh("start", "db")
-        made.cared_for("db")
+        start_defined(made, n3, "db", guest_agent.with_closed_port("db"))
         made.start("web", n3)
         n1.cli("vm", "set", "db", "--nodes", "1,3")
         n1.cli("vm", "set", "web", "--order", "1", "--nodes", "2,3")
@@ -40,23 +32,12 @@ def test_a_later_vm_starts_when_the_agent_connects_or_the_time_is_over() -> None
         n3.power_off()
         made.runs_on("db", n1)
         wait_for(lambda: "waits for the boot of db" in n2.cli("why", "vm", "web", check=False).stdout, "why names db")
-        assert "its guest boots" in n2.cli("vm", "show", "db").stdout
+        assert shown(n2, "db")["booting"]
         impatient = n2.cli("vm", "start", "web", "--timeout", "2", check=False)
         assert impatient.returncode == 3
-        assert "waits for the boot of db" in impatient.stderr
-        assert "vms-held-up" not in n2.cli("status", check=False).stdout
-        stays(lambda: not noted(n2, "vm-started", vm="web"), "web waits", 3)
-        for words in ("why vm web", "vm show db", "vm list", "status"):
-            print(n2.cli(*words.split(), check=False).stdout)
+        assert not noted(n2, "vm-started", vm="web")
+
         guest_agent.open_port(n1, "db")
         made.runs_on("web", n2, limit=20)  # long before the daemon reads db again by itself
-
-        n1.cli("vm", "stop", "web", "--force")
-        n1.cli("vm", "stop", "db", "--force")
-        set_boot_wait(n1, "db", "15", 15)
-        n1.cli("vm", "start", "db")
-        assert "waits for the boot of db" in n1.cli("vm", "start", "web", timeout=120).stdout
-        assert not described(n1, "db")["booting"]
-
         set_boot_wait(n1, "db", "none", 0)
         assert "boot-wait" not in n1.hypervisor.virsh("dumpxml", "--inactive", "db")

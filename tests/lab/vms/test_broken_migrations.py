@@ -1,62 +1,38 @@
-"""Live migrations without common locks break at each of libvirt's calls, and in the stream of memory (safety rule 54).
+"""A live migration without common locks breaks at its worst moment (safety rule 54).
 
-MIGRATION_SEEDS="10 20" plays another range of seeds. With `-s`, the test prints how each migration has ended.
-
-The cluster's migrations are broken by a reset connection, a stall, or the cable of either node.
-The guest compares its disk with its memory before each write, and must write again after the repair. A boot is no failure. Each
-seed plays four of the 40 breaks, and seeds 0 to 9 play all. A seed does not fix how races end.
+scripts/break-migrations plays all other breaks.
 """
 
-import os
-import shutil
-import tempfile
-from pathlib import Path
-
 import pytest
-from sabotages.test_sabotages import TABLE, sabotaged
 
-from lab import disk
-from lab.machine import CHECKOUT
-from lab.vms.broken_migrations import BREAKS, ROUND, drawn, running
+from lab import disk, guest
+from lab.vms import proofreader
+from lab.vms.broken_migrations import Break, running
+from lab.waiting import wait_for
 
 pytestmark = pytest.mark.long
-SEEDS = range(*map(int, os.environ.get("MIGRATION_SEEDS", f"0 {ROUND}").split()))
 
 
-@pytest.fixture(autouse=True)
-def can(machine_can):
+def test_the_guest_reads_what_it_has_written(machine_can, tmp_path):
+    """The target's cable fails in the last call. If the target did not wait for its source, both would run the guest."""
     if why := disk.cannot():
         pytest.skip(f"no shared disk here: {why}")
+    with running(tmp_path, seed=0) as run:
+        run.play(Break("target-finish-call", "target-unfenced"))
 
 
-@pytest.fixture
-def impatient():
-    """A copy of the product. It is in .venv, because each node has its own /tmp."""
-    with tempfile.TemporaryDirectory(dir=CHECKOUT / ".venv") as directory:
-        top = Path(directory)
-        for name in ("corolistener", "vmmgr_hooks", "conf"):
-            shutil.copytree(CHECKOUT / name, top / name)
-        with sabotaged(top, [TABLE["54"]["the target does not wait for its source"]]):
-            yield top
+def test_the_guest_complains_if_its_disk_changes_under_it(make_cluster):
+    cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
+    hypervisor = cluster.node(1).hypervisor
+    image = cluster.storage.image("web")
+    image.write_bytes(proofreader.image())
+    hypervisor.define("web")
+    hypervisor.virsh("start", "web")
+    wait_for(lambda: guest.counts(image).count > 2, "the guest writes")
+    hypervisor.virsh("suspend", "web")
+    assert not proofreader.complaint(image)
 
-
-def play(run, breaks):
-    for each in breaks:
-        run.play(each)
-
-
-@pytest.mark.parametrize("seed", SEEDS)
-def test_the_guest_reads_what_it_has_written(tmp_path, seed):
-    with running(tmp_path, seed) as run:
-        play(run, drawn(seed))
-
-
-def test_old_memory_meets_a_changed_disk_if_the_target_does_not_wait(tmp_path, impatient):
-    """The target's cable fails in the last call. The first complaint counts."""
-    breaks = [each for each in BREAKS if each.point == "target-finish-call" and each.fault == "target-unfenced"]
-    with (
-        running(tmp_path, 0, product=impatient) as run,
-        pytest.raises(AssertionError, match=r"^writes are lost") as found,
-    ):
-        play(run, breaks)
-    print(found.value)
+    with image.open("r+b") as file:
+        file.write(proofreader.image()[: 3 * guest.SECTOR])
+    hypervisor.virsh("resume", "web")
+    wait_for(lambda: "and then read" in proofreader.complaint(image), "the guest complains")

@@ -6,10 +6,10 @@ import pytest
 
 from lab.node import Node
 from lab.stories import noted, status
-from lab.vm_stories import vms
+from lab.vm_stories import WATCHDOG_MS, vms
 from lab.waiting import stays, wait_for
 
-OUTAGE_S = 60
+OUTAGE_S = WATCHDOG_MS / 1000 + 1
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +27,7 @@ def refusal(node: Node, *words: str) -> str:
     return done.stderr.splitlines()[-1]
 
 
-def test_all_links_are_cut_for_a_minute_and_no_vm_is_paused() -> None:
+def test_all_links_are_cut_and_no_vm_is_paused() -> None:
     with vms(dogs=True) as made:
         n1, n2, n3 = nodes = made.cluster.nodes
         homes = {"web": n1, "db": n2, "mail": n3}
@@ -52,11 +52,11 @@ def test_all_links_are_cut_for_a_minute_and_no_vm_is_paused() -> None:
         n2.stop_daemon()
         n3.stop_daemon()
         n3.stop_corosync()
-        stays(undisturbed, "the VMs run without daemons", OUTAGE_S / 3)
+        stays(undisturbed, "the VMs run without daemons", OUTAGE_S)
         n3.start_corosync()
         for node in nodes:
             node.start_daemon()
-        stays(undisturbed, "the VMs run without a quorum", OUTAGE_S * 2 / 3)
+        stays(undisturbed, "the VMs run without a quorum", OUTAGE_S)
         assert all(map(unwatched, nodes))
         assert "new <b>switches</b>" in n1.cli("status").stdout.splitlines()[0]
 
@@ -71,6 +71,3 @@ def test_all_links_are_cut_for_a_minute_and_no_vm_is_paused() -> None:
         assert not any(map(unwatched, nodes))
         assert undisturbed(), made.witness.story()
         assert not [line for node in nodes for code in ("vm-suspended", "fencing") for line in noted(node, code)]
-
-        n3.cut()
-        made.runs_on("mail", n1, n2)

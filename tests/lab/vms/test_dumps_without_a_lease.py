@@ -9,7 +9,13 @@ from lab.install.test_everyday import shell
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.vms.test_user_migrations import FENCING, TIMERS, await_label
+from lab.vms.common import (
+    CALM,
+)
+from lab.vms.migrations import (
+    FENCING,
+    await_label,
+)
 from lab.waiting import stays, wait_for
 
 HELPER = "/usr/lib/libvirt/libvirt_iohelper"
@@ -34,7 +40,7 @@ def state(node, name):
 
 
 def test_a_suspend_counts_only_after_the_dump():
-    with vms(timers=TIMERS, fencing=FENCING, disk_faults=False, dogs=True) as made:
+    with vms(timers=CALM, fencing=FENCING, disk_faults=False, dogs=True) as made:
         cluster = made.cluster
         (cluster.storage.directory / "noise").write_bytes(os.urandom(8 << 20))
         hosts = {"live": made.node(2), "dog": made.node(3)}
@@ -50,7 +56,7 @@ def test_a_suspend_counts_only_after_the_dump():
             wait_for(lambda: "Dump" in hosts["live"].hypervisor.ask("domjobinfo", "live").stdout, "the live dump has begun")
             cluster.cut()
             wait_for(lambda: noted(hosts["live"], "vm-suspended"), "the running guest is suspended", 60)
-        assert noted(hosts["live"], "vm-job-aborted")
+        assert noted(hosts["live"], "vm-job-aborted", vm="live", job="dump")
         wait_for(lambda: noted(hosts["dog"], "vm-failed", operation="suspend"), "libvirt cannot abort a watchdog's dump")
         assert not noted(hosts["dog"], "vm-suspended")
         stays(lambda: state(hosts["live"], "live") == "paused (user)", "the guest stays paused", 3)

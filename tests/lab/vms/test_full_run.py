@@ -31,13 +31,13 @@ def reports(node):
 
 @pytest.mark.long
 def test_a_vm_that_stops_meanwhile_can_return():
-    with vms(nodes=2, before=small_run, cluster={"self_check_s": 15}, timers={"token": 3000, "coefficient": 0}) as made:
+    with vms(nodes=2, before=small_run, timers={"token": 3000, "coefficient": 0}) as made:
         n1, n2 = made.cluster.nodes
         made.start("web", n2)
         assert "No space left" in n2.run(["sh", "-c", FILL], check=False).stderr
-        wait_for(lambda: reports(n1) == [2], "the self-check of n2 has reported it", 90)
-        assert "n2 is short of room for runtime files: /run: " in n1.cli("status", check=False).stdout
         assert any(line.startswith("error    room: /run: ") for line in checked(n2))
+        wait_for(lambda: reports(n1) == [2], "n2 has reported the finding")
+        assert "n2 is short of room for runtime files: /run: " in n1.cli("status", check=False).stdout
 
         n1.cli("vm", "stop", "web", "--force")
         wait_for(lambda: f"{SHARED}/web" not in n2.run(["findmnt", "-l"]).stdout, "the image has no mount over it")

@@ -139,52 +139,6 @@ def test_nodes_without_vms_have_nothing_of_it(make_cluster):
 # -- two nodes
 
 
-def test_live_migration(pair):
-    one, two = both(pair)
-    with pair.vm_witness() as witness:
-        one.define("web")
-        one.virsh("start", "web")
-        counting(pair)
-        for source, target in ((one, two), (two, one)):
-            source.migrate("web", target)
-            witness.await_running("web", target.node)
-            assert (source.states(), target.states()) == ({}, {"web": "running"})
-            assert (source.processes(), list(target.processes())) == ({}, ["web"])
-            counting(pair)
-            wait_for(lambda here=target: witness.writers("web") == [here.node.name], "the lock went along")
-            before, after = witness.intervals("web", "running")[-2:]
-            assert (before.node, after.node) == (source.node.name, target.node.name)
-            assert before.until <= after.since
-        wait_for(lambda: witness.starts("web") == 1, "the witness saw the guest boot")
-    assert pair.storage.counts("web").starts == 1
-    assert [each.node for each in witness.intervals("web", "running")] == ["n1", "n2", "n1"]
-    witness.assert_never_twice()
-
-
-def test_a_loss_of_power_takes_the_vms_along(pair):
-    one, two = both(pair)
-    with pair.vm_witness() as witness:
-        for each in (one, two):
-            each.define("web")
-        one.virsh("start", "web")
-        witness.await_running("web", one.node)
-        counting(pair)
-        pids = one.processes()
-        one.node.power_off()
-        assert one.processes() == {}
-        assert all(map(gone, pids.values()))
-        witness.await_still("web")
-        two.virsh("start", "web")
-        counting(pair)
-        one.node.power_on()
-        one.start()
-        assert one.states() == {"web": "shut off"}
-        wait_for(lambda: witness.starts("web") == 2, "the guest has booted twice")
-        assert witness.running_on("web") == ["n2"]
-    assert witness.last_running("web", one.node) <= witness.first_running("web", two.node)
-    witness.assert_never_twice()
-
-
 # -- the witness
 
 

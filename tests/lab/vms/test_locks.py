@@ -17,7 +17,7 @@ def can(machine_can: None) -> None:
 
 def test_the_new_node_of_a_vm_has_the_lost_node_released() -> None:
     settings = {"release_locks": True, "storage_hook": HOOK}
-    with vms(timers={"token": 5000, "coefficient": 0}, vms=settings) as made:
+    with vms(timers={"token": 1500, "coefficient": 0}, vms=settings) as made:
         n1, n2, n3 = made.cluster.nodes
         hook, asked = (made.cluster.storage.directory / name for name in ("hook", "asked"))
         hook.write_text(f'#!/bin/sh\necho "$(hostname) $*" >>{SHARED}/asked\n')

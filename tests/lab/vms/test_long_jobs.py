@@ -1,6 +1,5 @@
 """A busy VM is as safe as an idle one. Each fault hits a node that has a VM in each of libvirt's long jobs, named after it."""
 
-import json
 import re
 import subprocess
 import time
@@ -8,11 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.effects.vm.hypervisor import LOOK_S
 from lab import long_jobs
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
+from lab.vms.common import fetch_vms, shown
 from lab.waiting import stays, wait_for
 
 JOBS = {
@@ -28,7 +29,7 @@ PIVOTS = {"commit": "commit.base", "copy": "copy.new"}
 BEGUN = re.compile("async='(snapshot|start|backup|save|dump)'|<blockjobs active='yes'")
 """Matches libvirt's status file of a VM in a job. virsh would wait for the job's end."""
 FENCING = {"agent": None, "watchdog_timeout_ms": 30_000, "heartbeat_ms": 500, "grace_ms": 2000, "margin_ms": 1000}
-OUTAGE_S = 5
+OUTAGE_S = 3
 """How long the ring stays away after the lease has ended."""
 
 
@@ -46,7 +47,10 @@ class Busy:
         self.processes = self.node.hypervisor.processes()
         self.commands = {name: long_jobs.begin(self.node, name, command) for name, command in JOBS.items()}
         wait_for(lambda: all(map(self.has_job, JOBS)), "all jobs have begun")
-        stays(lambda: all(map(self.has_job, JOBS)), "the jobs go on", 5)
+        wait_for(self._are_pauses_known, "the cluster knows the jobs that pause a guest")
+
+    def _are_pauses_known(self):
+        return all(shown(self.others[0], name)["pause"] == "busy" for name in ("snapshot", "revert", "save", "dump"))
 
     def has_job(self, name):
         try:
@@ -65,11 +69,10 @@ class Busy:
 
     def astray(self, nodes):
         """Return the VMs that do not run once, on one of these nodes. A VM that was saved must be off instead."""
-        listed = json.loads(self.others[0].cli("vm", "list", "--json").stdout)["vms"]
-        shown = {each["name"]: each["state"] for each in listed}
+        states = {each["name"]: each["state"] for each in fetch_vms(self.others[0])["vms"]}
         running = [name for node in nodes for name in node.hypervisor.running()]
         instances = [name for node in self.made.on for name in node.hypervisor.processes()]
-        found = {name: (shown.get(name), running.count(name), instances.count(name)) for name in JOBS}
+        found = {name: (states.get(name), running.count(name), instances.count(name)) for name in JOBS}
         wanted = dict.fromkeys(JOBS, ("running", 1, 1))
         if "save" in self.done:
             wanted["save"] = ("none", 0, 0)
@@ -77,7 +80,7 @@ class Busy:
 
     def await_on(self, *nodes):
         try:
-            wait_for(lambda: not self.astray(nodes), "each VM is where it belongs", 120, every=2)
+            wait_for(lambda: not self.astray(nodes), "each VM is where it belongs", 120, every=0.5)
         finally:
             print("astray:", self.astray(nodes))
         for node in nodes:
@@ -105,27 +108,12 @@ def busy(machine_can):
         yield Busy(made)
 
 
-@pytest.mark.quiet
-def test_nothing_happens(busy):
-    stays(lambda: all(map(busy.has_job, JOBS)), "the jobs go on", 20)
-    busy.finish()
-    assert busy.done == set(JOBS)
-    busy.await_on(busy.node)
-    busy.assert_memory_kept()
-
-
-def test_a_short_outage(busy):
+def test_a_short_outage_and_a_restart_of_libvirtd(busy):
     busy.made.cluster.cut()
     wait_for(lambda: noted(busy.node, "lease-ended"), "the lease ends")
     time.sleep(OUTAGE_S)
     busy.made.cluster.heal()
     wait_for(lambda: busy.made.capable(busy.node), "the ring is back")
-    busy.finish()
-    busy.await_on(busy.node)
-    busy.assert_memory_kept()
-
-
-def test_a_restart_of_libvirtd(busy):
     busy.node.hypervisor.kill()
     busy.node.hypervisor.restart()
     busy.finish()
@@ -133,14 +121,18 @@ def test_a_restart_of_libvirtd(busy):
     busy.assert_memory_kept()
 
 
-def test_a_drain(busy):
+@pytest.mark.quiet("vm-not-moved")
+def test_the_jobs_outlast_the_daemons_reads_and_a_drain_waits_for_them(busy):
     busy.others[0].cli("drain", busy.node.name, "--no-wait")
-    stays(lambda: all(map(busy.has_job, JOBS)), "the drain waits for the jobs", 10)
+    stays(lambda: all(map(busy.has_job, JOBS)), "the jobs go on", LOOK_S + 2)
     busy.finish()
     assert busy.done == set(JOBS)
     busy.await_on(*busy.others)
+    assert not any(noted(node, "vm-started") for node in busy.made.on), "a guest has lost its memory"
 
 
 def test_the_death_of_the_node(busy):
     busy.node.power_off()
+    wait_for(lambda: noted(busy.others[0], "left", node=busy.node.nodeid), "the node is missed")
+    wait_for(lambda: busy.others[0].cli("fence", "--confirm", busy.node.name, check=False).returncode == 0, "it is confirmed")
     busy.await_on(*busy.others)

@@ -10,7 +10,7 @@ from lab import guest
 from lab.hypervisor import domain_xml, give
 from lab.stories import noted, status
 from lab.vm_stories import vms
-from lab.vms.test_vms_requests import CALM
+from lab.vms.common import CALM
 from lab.waiting import wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -59,7 +59,6 @@ def test_a_night_with_a_dead_host():
         assert "not safe to switch off: scratch and trial still run there" in drained
         assert drained.endswith("spare is off, and stays there")
         web = ("web", made.runs_on("web", n2, n3).name, "running", "yes")
-        print(n2.cli("vm", "list").stdout, n2.cli("status").stdout)
 
         n1.power_off()
         down = [(name, "n1", "down", "no") for name in ("scratch", "trial")]
@@ -67,7 +66,6 @@ def test_a_night_with_a_dead_host():
         wait_for(lambda: len(noted(n2, "vm-left-behind")) == 2, "the history has both")
         n3.kill_daemon()  # it is started again
         lists((n2, n3), web, spare, *down)
-        print(n2.cli("vm", "list").stdout, n2.cli("status").stdout)
         n2.cli("vm", "dismiss", "trial")
         wait_for(lambda: left_behind(n3) == {"scratch"}, "the dismissal reaches the other host")
 
@@ -76,7 +74,6 @@ def test_a_night_with_a_dead_host():
         wait_for(lambda: "it went down with n1" in n2.cli("vm", "list").stdout, "n1 is back", limit=90)
         lists(nodes, web, spare, down[0], trial)
         wait_for(lambda: "n1 is drained, and safe to switch off" in n2.cli("status").stdout, "nothing runs on n1")
-        print(n2.cli("vm", "list").stdout, n2.cli("status").stdout)
         assert left_behind(n1) == {"scratch"}
         n1.hypervisor.virsh("start", "scratch")
         wait_for(lambda: not left_behind(n2), "a start ends the problem")

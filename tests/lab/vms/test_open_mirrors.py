@@ -11,7 +11,15 @@ from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.stories import refused
 from lab.vm_stories import vms
-from lab.vms.test_user_migrations import FENCING, TIMERS, await_label, ends, refusal
+from lab.vms.common import (
+    CALM,
+)
+from lab.vms.migrations import (
+    FENCING,
+    assert_ends_on,
+    await_label,
+    refusal,
+)
 from lab.waiting import wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -47,7 +55,7 @@ def made(tmp_path):
                 node.run(["sh", "-c", OWN_DEV.format(major=os.major(number), minor=os.minor(number))])
 
         storages = {"shared_storage": [SHARED, "/dev/mirror"]}
-        with vms(timers=TIMERS, fencing=FENCING, disk_faults=False, before=add_mirror, vms=storages) as site:
+        with vms(timers=CALM, fencing=FENCING, disk_faults=False, before=add_mirror, vms=storages) as site:
             n2 = site.node(2)
             site.cluster.storage.create_image("web")
             n2.hypervisor.define("web", domain_xml("web").replace("</disk>", f"</disk>{DISK}"))
@@ -65,15 +73,15 @@ def test_no_migration_begins_until_the_backup_has_ended(made):
     why = f"process {pid} (dd) holds the mirror data open"
 
     assert why in refused(n1, "vm", "migrate", "web", "--to", "n3")
-    assert "not known to lock" in refusal(n2, n3)
+    assert "not known to lock" in refusal(n2, n3, "", "web")
     drain = n1.cli("drain", "n2", check=False, timeout=300)
     assert drain.returncode == 1
     assert why in drain.stderr
     n1.cli("maintenance", "n2", "off")
-    ends(made, [n2], boots=1)
+    assert_ends_on(made, "web", [n2], boots=1)
     assert "initiating migration" not in n2.path("/var/log/libvirt/qemu/web.log").read_text()
 
     backup.stdout.close()
     backup.wait(30)
     n1.cli("vm", "migrate", "web", "--to", "n3")
-    ends(made, [n3], boots=1)
+    assert_ends_on(made, "web", [n3], boots=1)

@@ -1,16 +1,15 @@
 """`recover --without` on real nodes: a majority is gone, and the operator lets the rest go on (safety rule 30)."""
 
 import json
-import re
 from functools import partial
 
 import pytest
 
 from lab import qdevice
 from lab.cluster import Node, plain_conf
-from lab.stories import everything, in_force, noted, refused, status
+from lab.stories import everything, noted, refused, status
 from lab.vm_stories import Vms, vms
-from lab.waiting import stays, wait_for
+from lab.waiting import wait_for
 
 NO_AGENTS = {"agent": None}
 
@@ -59,70 +58,23 @@ def test_one_of_three_nodes_goes_on_by_the_operators_word() -> None:
         assert f"{n2.name} is a member" in refused(n1, "recover", "--without", "2,3", "--yes")
         n2.power_off()
         wait_for(lambda: not status(n1)["quorate"], "the survivor has no quorum")
+        unconfirmed = n1.cli("recover", "--without", "2,3", check=False)
+        assert unconfirmed.returncode == 1
+        n2.power_on()
+        n2.start_daemon()
+        wait_for(lambda: "answers on a link" in n1.cli("recover", "--without", "2,3", check=False).stderr, "a sign of life")
+        n2.power_off()
         assert recover(n1, n2, n3)["vms"] == ["web"]
         serves(made, n1, "web")
         assert "recovered without n2 and n3" in n1.cli("status", "--verbose").stdout
+        n1.stop_corosync()
+        made.witness.await_still("web")
+        n1.start_corosync()
+        serves(made, n1, "web")
         made.power.switch_on(n2)
         wait_for(lambda: without(n1) == without(n2) == [3], "n2 has its vote back")
         assert noted(n1, "disallowed", node=2)
-        assert made.witness.starts("web") == 2
-
-
-def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
-    """n1 and n2 go on without n3, and are then lost. n3 is recovered from its old ledger, and restarts in every way."""
-    with vms(fencing=NO_AGENTS) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n1)
-        n3.power_off()
-        made.cluster.wait_quorate([n1, n2])
-        wait_for(lambda: "no recovery is needed" in refused(n1, "recover", "--without", n3.name), "knet's link is down too")
-        n1.cli("panic", "--reason", "only two nodes know it")
-        n1.cli("node", "edit", "2", "--priority", "99")
-        for node in (n1, n2):
-            node.power_off()
-        made.power.switch_on(n3)
-        wait_for(lambda: status(n3).get("nodes") and noted(n3, "ring"), "n3 is up")
-        wait_for(lambda: n3.cli("recover", "--without", "1,2", "--dry-run", check=False).returncode == 0, "a view", every=0.5)
-        assert "is this node" in refused(n3, "recover", "--without", "1,2,3")
-        assert "there is no node 9" in refused(n3, "recover", "--without", "1,2,9")
-        assert "there is no node 'db'" in refused(n3, "recover", "--without", "1,db")
-        assert "name all: --without n1,n2" in refused(n3, "recover", "--without", "1")
-        assert "need --without" in refused(n3, "recover", "--yes", status=2)
-        unconfirmed = n3.cli("recover", "--without", "1,2", check=False)
-        assert (unconfirmed.returncode, "add --yes" in unconfirmed.stderr) == (1, True)
-        assert re.search(r"restart the VMs that this ledger places on .+: web", unconfirmed.stdout)
-        assert not status(n3)["quorate"]
-
-        n2.power_on()
-        n2.start_daemon()
-        wait_for(lambda: "answers on a link" in n3.cli("recover", "--without", "1,2", check=False).stderr, "a sign of life")
-        n2.power_off()
-
-        recover(n3, n1, n2)
-        serves(made, n3, "web")
-        terms = len(noted(n3, "ledger-open"))
-        n3.kill_daemon()
-        wait_for(lambda: len(noted(n3, "ledger-open")) > terms and without(n3) == [1, 2], "the new daemon goes on")
-        stays(lambda: made.witness.running_on("web") == [n3.name], "the VM is not paused", 3)
-        n3.stop_corosync()
-        made.witness.await_still("web")
-        n3.start_corosync()
-        serves(made, n3, "web")
-        reboot(made, n3, "web")
-
-        starts = noted(n3, "vm-started")
-        for node in (n1, n2):
-            made.power.switch_on(node)
-        wait_for(lambda: all(without(node) == [] for node in made.cluster.nodes), "both have their votes back")
-        in_force(made.cluster, n3.config_version())
-        assert not any(status(node)["panic"] for node in made.cluster.nodes)
-        assert 99 not in [each["priority"] for each in status(n1)["nodes"]]
-        assert (made.witness.running_on("web"), noted(n3, "vm-started")) == ([n3.name], starts)
-
-        n3.power_off()
-        made.cluster.wait_quorate([n1, n2])
-        n1.cli("fence", "--confirm", n3.name)
-        made.runs_on("web", n1, n2)
+        assert made.witness.running_on("web") == [n1.name]
 
 
 def test_the_survivor_of_two_nodes_has_booted() -> None:

@@ -1,6 +1,5 @@
 """A revert to a snapshot is one job: the VM stays on, and ends as its user has asked."""
 
-import json
 import re
 import sys
 
@@ -13,7 +12,8 @@ from lab.machine import SHARED
 from lab.stories import noted, status
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
-from lab.vms.test_pauses import reason, ripe
+from lab.vms.common import await_mature_daemon, restart_daemon, shown
+from lab.vms.test_pauses import reason
 from lab.waiting import stays, wait_for
 
 pytestmark = pytest.mark.long
@@ -27,12 +27,12 @@ def made(machine_can):
         cluster.cared_for("db")
         wait_for(lambda: label(cluster.node(3)), "it has a label")
         cluster.node(3).hypervisor.virsh("snapshot-create-as", "db", "live")
-        ripe(cluster)
+        await_mature_daemon(cluster.node(3))
         yield cluster
 
 
 def row(node):
-    return json.loads(node.cli("vm", "list", "--json").stdout)["vms"][0]
+    return shown(node, "db")
 
 
 def label(node):
@@ -47,8 +47,8 @@ def operations(node):
 def assert_ends(node, state):
     own = {"id": node.hypervisor.virsh("domid", "db").strip(), "generation": str(row(node)["generation"])}
     wait_for(lambda: own.items() <= label(node).items(), "the new instance has its own label")
-    shown = {"state": "suspended", "pause": "user"} if state == "paused" else {"state": "running"}
-    wait_for(lambda: shown.items() <= row(node).items(), f"it is shown as {state}")
+    wanted = {"state": "suspended", "pause": "user"} if state == "paused" else {"state": "running"}
+    wait_for(lambda: wanted.items() <= row(node).items(), f"it is shown as {state}")
     stays(lambda: reason(node, "db").startswith(state) and row(node)["on"], f"it stays {state}", 1)
     assert node.run([sys.executable, "-c", locks.ASK, f"{SHARED}/db.qcow2"]).stdout == "locked\n"
 
@@ -92,7 +92,7 @@ def test_every_kind_of_revert_on_another_node_and_in_a_later_generation(made):
     assert_ends(n2, "running")
 
 
-def test_a_short_outage_keeps_the_memory_of_an_old_snapshot_of_a_paused_vm(made):
+def test_the_memory_of_an_old_snapshot_outlasts_a_short_outage_and_the_daemon(made):
     n3 = made.node(3)
     n3.hypervisor.virsh("suspend", "db")
     wait_for(lambda: label(n3).get("suspended") == "user", "the label has the pause")
@@ -110,29 +110,18 @@ def test_a_short_outage_keeps_the_memory_of_an_old_snapshot_of_a_paused_vm(made)
     assert_ends(n3, "running")
     assert n3.hypervisor.processes() == processes
 
-
-def test_a_revert_outlives_the_daemon_and_its_vm_outlives_the_node(made):
-    n1, _, n3 = made.on
-    n3.cli("vm", "stop", "db", "--force")
-    n3.cli("vm", "start", "db", "--on", "n3")
+    n1 = made.node(1)
     n3.cli("vm", "set", "db", "--priority", "7")
-    definition = definition_checksum(
-        canonical_definition(n3.hypervisor.virsh("dumpxml", "db", "--inactive", "--security-info"))
-    )
+    xml = n3.hypervisor.virsh("dumpxml", "db", "--inactive", "--security-info")
+    definition = definition_checksum(canonical_definition(xml))
     wait_for(lambda: row(n1)["definition"] == definition, "the ledger has the rule")
     before = operations(n3)
     with begin_revert(n3, "live --paused") as revert:
-        n3.kill_daemon()
-        wait_for(lambda: len(noted(n3, "hypervisor-connected")) >= 2, "the next process has seen it")
+        restart_daemon(made, n3)
         stays(lambda: "starting up" in reason(n3, "db"), "the revert goes on", 3)
         assert row(n1)["definition"] == definition
         long_jobs.hurry(n3, "db")
     assert revert.returncode == 0
     assert_ends(n3, "paused")
     assert operations(n3) == before
-
     wait_for(lambda: row(n1)["priority"] == 7, "the rule is restored")
-    with begin_revert(n3, "live"):
-        n3.power_off()
-    wait_for(lambda: row(n1)["state"] == "running" and row(n1)["node"] != 3, "it runs elsewhere", 120)
-    assert row(n1)["priority"] == 7

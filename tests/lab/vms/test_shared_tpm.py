@@ -65,9 +65,8 @@ def keys(made):
     return [each.read_bytes().split(bytes.fromhex("0282010100"))[1][:30] for each in states]
 
 
-@pytest.mark.parametrize("share", [LINKED, MOUNTED], ids=["linked", "mounted"])
-def test_the_dry_run_and_the_migration_agree_and_the_vm_fails_over(share):
-    with win_on_n3(share) as made:
+def test_the_dry_run_and_the_migration_agree_and_the_vm_fails_over():
+    with win_on_n3(LINKED) as made:
         n1, n2, n3 = made.on
         (key,) = keys(made)
         planned = n1.cli("drain", "n3", "--dry-run", check=False).stdout

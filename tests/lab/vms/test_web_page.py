@@ -17,13 +17,16 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
     def look(name: str) -> None:
         for kind, screen in (("phone", (375, 700)), ("dark", (1280, 800, True)), ("light", ())):
             browser.screen(*screen)
-            browser.photograph(tmp_path / f"{name}-{kind}.png")
             assert browser.fits(), (name, kind)
+        browser.photograph(tmp_path / f"{name}.png")
 
     with vms(conf=encrypted_conf) as world, Browser() as browser:
         n1, n2, n3 = world.cluster.nodes
         for name, node in HOMES.items():
-            world.start(name, world.node(node))
+            world.cluster.storage.create_image(name)
+            world.node(node).hypervisor.define(name)
+            world.node(node).hypervisor.virsh("start", name)
+        world.cared_for(*HOMES)
         address = serve_page(n2)
         browser.open(address)
         browser.shows("All is well", "6 of 6", "all VMs would fit", "live from n2", "No incident is recorded")

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from lab.stories import noted
+from lab.stories import QUICK, noted
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -40,7 +40,7 @@ def test_vms_start_by_hand_and_the_returning_daemons_take_them_back() -> None:
 
 
 def test_a_held_node_is_seen_and_given_up_and_reports_its_reset() -> None:
-    with vms(dogs=True, timers=CALM, fencing={"agent": None, "watchdog_timeout_ms": 15_000}) as made:
+    with vms(dogs=True, timers=QUICK, fencing={"agent": None, "watchdog_timeout_ms": 6000}) as made:
         n1, n2, n3 = made.cluster.nodes
 
         def says(node, *words: str) -> str:

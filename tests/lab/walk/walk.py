@@ -34,7 +34,7 @@ class Walk:
     def create_vms(self, names):
         for name, node in zip(names, itertools.cycle(self._site.nodes.values())):
             self.model.vms[name] = self._site.create_vm(name, node)
-        self._await_quiet("the start", FAILOVER_S)
+        self.judge_quiet_moment("the start", FAILOVER_S)
 
     def play_random_bursts(self, seed, count):
         dice = Dice(seed, self.model)
@@ -67,7 +67,7 @@ class Walk:
         lanes = burst.split("|")
         with ThreadPoolExecutor(len(lanes)) as threads:
             list(threads.map(self._play_lane, lanes))
-        self._await_quiet(burst.strip(), FAILOVER_S if self.model.lost else QUIET_S)
+        self.judge_quiet_moment(burst.strip(), FAILOVER_S if self.model.lost else QUIET_S)
 
     def _play_lane(self, text):
         lane, _, steps = text.partition(":")
@@ -99,7 +99,7 @@ class Walk:
         why = " ".join(said.split())[-260:] if step.status else ""
         self.say(f"    {step.lane}: {step.verb} {step.argument} -> {step.status} ({time.monotonic() - step.begun:.1f} s) {why}")
 
-    def _await_quiet(self, burst, limit_s):
+    def judge_quiet_moment(self, burst, limit_s):
         """Wait until two looks in a row find nothing new, and the same VMs. A fault that stays is reported once."""
         deadline = time.monotonic() + limit_s
         before = None
