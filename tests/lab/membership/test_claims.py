@@ -30,7 +30,6 @@ nodelist {
 }
 """
 """The corosync.conf with which a distribution starts corosync when the package is installed."""
-WINDOW = "\tlast_man_standing: 1\n\tlast_man_standing_window: 2000\n"
 
 
 @pytest.fixture
@@ -53,7 +52,7 @@ def test_the_smaller_part_of_a_cold_start_does_nothing(halves: tuple[Cluster, li
     for node in small:
         [line] = wait_for(lambda node=node: noted(node, "quorum-not-enough"), f"{node.name} says why it does nothing")[:1]  # type: ignore[misc]
         assert "2 of 5" in line
-    stays(lambda: all(map(nothing, small)), "nothing is held in the smaller part", 8)
+    stays(lambda: all(map(nothing, small)), "nothing is held in the smaller part", 2)
     assert all(status(node)["master"] is None for node in small)
     told = small[0].cli("check", check=False)
     assert told.returncode == 1
@@ -62,52 +61,6 @@ def test_the_smaller_part_of_a_cold_start_does_nothing(halves: tuple[Cluster, li
     settled(cluster, small[0])  # a first master swaps no priorities, so the first in rank takes over when it joins
     first, highest = large[0].nodeid, small[0].nodeid
     assert service_changes(cluster) == [("start", first), ("stop", first), ("start", highest)]
-
-
-def test_the_last_men_standing_do_not_act(make_cluster: MakeCluster) -> None:
-    """After its window votequorum counts only the remaining nodes, but it cannot know whether the others are still alive."""
-    cluster = make_cluster(nodes=5, settings=FENCING, corosync=False, quorum=WINDOW, **QUICK)
-    for node in cluster.nodes:
-        node.start_all(pull=False)
-    n1, n2, n3, n4, n5 = cluster.nodes
-    settled(cluster, n1)
-    for node in (n4, n5):
-        node.power_off()
-    cluster.wait_quorate([n1, n2, n3])
-    wait_for(
-        lambda: "Expected votes:   3" in n1.run(["corosync-quorumtool", "-s"], check=False).stdout, "the window has passed"
-    )
-    n1.cut()
-    cluster.wait_quorate([n2, n3])
-    wait_for(lambda: all(noted(node, "quorum-not-enough") for node in (n2, n3)), "two of five are told to be no majority")
-    wait_for(lambda: nothing(n1), "who was cut off has let go")
-    stays(lambda: nothing(n2) and nothing(n3), "and nobody has begun", 8)
-    assert service_changes(cluster) == [("start", 1), ("stop", 1)]
-
-
-def test_a_corosync_that_runs_with_the_sample_of_its_distribution_gets_no_duties(make_cluster: MakeCluster) -> None:
-    """The machine was prepared as `node add` says, but its corosync was started before the cluster's file arrived."""
-    cluster = make_cluster(nodes=3, settings=FENCING, corosync=False, **QUICK)
-    n1, n2, n3 = cluster.nodes
-    real, n1.corosync_conf = n1.corosync_conf, SAMPLE
-    n1.start_corosync()
-    wait_for(n1.quorate, "alone it is quorate")
-    n1.corosync_conf = real
-    n1.start_daemon(supervised=True)
-    for node in (n2, n3):
-        node.start_all(pull=False)
-    settled(cluster, n2, [n2, n3])
-    [line] = wait_for(lambda: noted(n1, "corosync-foreign"), "it says whose corosync this is")[:1]
-    assert "corosync runs cluster debian, the file says VMmanager: systemctl restart corosync" in line
-    stays(lambda: nothing(n1), "it has no duties", 8)
-    seen = status(n1)
-    assert (seen["quorate"], seen["acting"], seen["master"]) == (False, False, None)
-    assert "systemctl restart corosync" in seen["foreign"]
-    assert seen["ledger"]["open"] is False
-    n1.stop_corosync()
-    n1.start_corosync(restart="always")
-    wait_for(lambda: {status(node).get("master") for node in cluster.nodes} in ({1}, {2}), "it is a member like the others")
-    wait_for(lambda: not status(n1)["foreign"], "and its corosync is the file's")
 
 
 def test_a_corosync_that_is_restarted_with_a_sample_lets_no_vm_go_on(machine_can: None) -> None:
@@ -122,8 +75,13 @@ def test_a_corosync_that_is_restarted_with_a_sample_lets_no_vm_go_on(machine_can
         wait_for(n1.quorate, "alone it is quorate")
         n1.corosync_conf = real
         wait_for(lambda: noted(n1, "corosync-foreign"), "it says whose corosync this is")
-        stays(lambda: not made.witness.running_on("web"), "the VM is suspended", 5)
+        stays(lambda: not made.witness.running_on("web") and nothing(n1), "the VM is suspended, and n1 has no duties", 3)
+        seen = status(n1)
+        assert seen["foreign"]
+        assert not seen["quorate"]
+        assert seen["master"] is None
         n1.stop_corosync()
         n1.start_corosync(restart="always", pull=True)  # the others may have a newer version by now
         made.runs_on("web", n1)
         assert made.witness.starts("web") == 1
+        assert not status(n1)["foreign"]

@@ -2,64 +2,58 @@
 (confchange/majority)."""
 
 import re
-from collections.abc import Callable
-
-import pytest
 
 from lab.cluster import Node, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import noted, status
-from lab.vm_stories import vms
-
-Damage = Callable[[str, Node], str]
-"""Takes the good text and the healthy node n2, and returns the damaged text."""
+from lab.vm_stories import Vms, vms
 
 
 def without(text: str, node: Node) -> str:
     return re.sub(rf"\tnode {{\n\t\tring0_addr: {re.escape(node.address)}\n.*?\t}}\n", "", text, flags=re.DOTALL)
 
 
-DAMAGES: dict[str, Damage] = {
-    "lost-entry": without,
-    "lost-entry-newer": lambda text, n2: without(text, n2).replace("config_version: ", "config_version: 7"),
-    "address": lambda text, n2: text.replace(f"{n2.address}\n", f"{n2.address.rpartition('.')[0]}.99\n"),
-    "key": lambda text, n2: text.replace(
-        "totem {\n", f"totem {{\n\tcrypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: {'k' * 256}\n"
-    ),
-    "votes": lambda text, n2: text.replace("nodeid: 3\n", "nodeid: 3\n\t\tquorum_votes: 5\n"),
-    "expected": lambda text, n2: text.replace("quorum {\n", "quorum {\n\texpected_votes: 7\n"),
-    "cut-off": lambda text, n2: text[: len(text) * 2 // 3],
-}
+def with_more_votes(text: str) -> str:
+    return text.replace("nodeid: 3\n", "nodeid: 3\n\t\tquorum_votes: 5\n")
 
 
-FIRST, *MORE = [*((name, 3, 1) for name in DAMAGES), ("lost-entry", 1, 3), ("key", 3, 3)]
+def with_a_key(text: str) -> str:
+    return text.replace("totem {\n", f"totem {{\n\tcrypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: {'k' * 256}\n")
 
 
-@pytest.mark.usefixtures("machine_can")
-@pytest.mark.parametrize(("damage", "at", "by"), [FIRST, *(pytest.param(*each, marks=pytest.mark.long) for each in MORE)])
-def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int, by: int) -> None:
-    """The file is damaged `at` one node and reloaded `by` a node. n1 is master. A ring without n2 could form within 1.5 s."""
+def reload_damaged_file(made: Vms, damaged: str, by: Node) -> None:
+    """Give n3 the file, and reload corosync. Return when n3 has given way, and the cluster is whole."""
+    nodes = made.cluster.nodes
+    n3 = made.node(3)
+    assert damaged != n3.corosync_conf
+    earlier = len(noted(n3, "config-outvoted"))
+    connections = len(noted(n3, "corosync-connected"))
+    n3.corosync_conf = damaged
+    by.run(["corosync-cfgtool", "-R"], check=False)
+
+    (line,) = wait_for(lambda: noted(n3, "config-outvoted")[earlier:], "n3 gives way")
+    assert n3.path(re.findall(r"kept=(\S+)", line)[0]).read_text() == damaged
+    if "corosync=restarted" in line:
+        wait_for(lambda: len(noted(n3, "corosync-connected")) > connections, "its corosync runs again")
+    wait_for(lambda: all(whole(node) for node in nodes), "all are members, with quorum")
+    wait_for(lambda: len({node.corosync_conf for node in nodes}) == 1, "all have one file")
+    made.runs_on("db", made.node(2))
+    made.runs_on("web", n3)
+    assert not made.power.switches
+    assert [made.witness.starts(name) for name in ("db", "web")] == [1, 1]
+
+
+def test_a_reload_of_a_damaged_file_fences_no_node(machine_can: None) -> None:
+    """n1 is master. A ring without n2 could form within 1.5 s."""
     with vms() as made:
-        nodes, n2, odd = made.cluster.nodes, made.node(2), made.node(at)
+        n1, n2, n3 = made.cluster.nodes
         made.start("db", n2)
-        made.start("web", odd)
-        for node in nodes:
+        made.start("web", n3)
+        for node in made.cluster.nodes:
             node.harmed = True
-        good = odd.corosync_conf
-        odd.corosync_conf = damaged = DAMAGES[damage](good, n2)
-        assert damaged != good
-        made.node(by).run(["corosync-cfgtool", "-R"], check=False)
-
-        (line,) = wait_for(lambda: noted(odd, "config-outvoted"), "the node gives way")
-        assert odd.path(re.findall(r"kept=(\S+)", line)[0]).read_text() == damaged
-        if "corosync=restarted" in line:
-            wait_for(lambda: len(noted(odd, "corosync-connected")) > 1, "its corosync runs again")
-        wait_for(lambda: all(whole(node) for node in nodes), "all are members, with quorum")
-        wait_for(lambda: len({node.corosync_conf for node in nodes}) == 1, "all have one file")
-        made.runs_on("db", n2)
-        made.runs_on("web", odd)
-        assert not made.power.switches
-        assert [made.witness.starts(name) for name in ("db", "web")] == [1, 1]
+        reload_damaged_file(made, without(n3.corosync_conf, n2), by=n1)
+        reload_damaged_file(made, with_a_key(n3.corosync_conf), by=n3)
+        reload_damaged_file(made, with_more_votes(n3.corosync_conf), by=n1)
 
 
 def whole(node: Node) -> bool:

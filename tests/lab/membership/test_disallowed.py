@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 
 from lab.clients.test_client import a_disallowed_node_has_no_ports
-from lab.cluster import Cluster, Node
+from lab.cluster import Cluster, Node, in_parallel
 from lab.membership.test_votes import column
 from lab.stories import QUICK as TIMERS
 from lab.stories import noted, refused, settled
@@ -33,8 +33,7 @@ def homes(node: Node) -> dict[str, int]:
 def five(machine_can: None) -> Iterator[Cluster]:
     """Five nodes with the VMs web on node 1 and db on node 3."""
     with Cluster(5, hypervisor=True, **TIMERS) as cluster, cluster.vm_witness() as witness:
-        for node in cluster.nodes[:3]:
-            node.hypervisor.start()
+        in_parallel(lambda node: node.hypervisor.start(), cluster.nodes[:3])
         for name, node in (("web", cluster.node(1)), ("db", cluster.node(3))):
             cluster.storage.create_image(name)
             node.hypervisor.define(name)

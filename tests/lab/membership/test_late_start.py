@@ -27,13 +27,9 @@ def test_a_file_and_an_address_that_come_late(make_cluster: MakeCluster) -> None
     assert not n3.exits("daemon")
     settled(cluster, n1)
 
-
-def test_corosync_knows_the_node_when_its_address_is_gone(make_cluster: MakeCluster) -> None:
-    cluster = make_cluster(daemons=True, settings={"fencing": PATIENT}, **CALM)
-    n1, n3 = cluster.node(1), cluster.node(3)
-    settled(cluster, n1)
+    waits = noted(n3, "start-waits")
     n3.stop_daemon()
     n3.ip(f"addr del {n3.address}/24 dev vmbr0")
     n3.start_daemon()
-    wait_for(lambda: status(n3).get("node", {}).get("id") == 3, "it is node 3")
-    assert not noted(n3, "start-waits")
+    wait_for(lambda: status(n3).get("node", {}).get("id") == 3, "a running corosync knows the node without its address")
+    assert noted(n3, "start-waits") == waits

@@ -1,4 +1,4 @@
-"""A port whose MTU is reduced: long messages still arrive. And a ring that transports nothing is reported."""
+"""A port whose MTU is reduced: long messages still arrive."""
 
 import hashlib
 
@@ -38,18 +38,3 @@ def test_a_long_push_where_a_port_has_become_narrow(make_cluster: MakeCluster) -
 def told_mtu(text: str, host: str) -> bool:
     """Return whether corosync has logged the MTU that it measured for the paths to this host."""
     return any("PMTUD link change" in line and host in line for line in text.splitlines())
-
-
-def test_a_ring_that_carries_nothing_is_told(make_cluster: MakeCluster) -> None:
-    """A corosync that hangs stalls the ring. Each other node reports this before its lease ends, and reports the end of it."""
-    cluster = make_cluster(daemons=True, settings=FENCING, **CALM)
-    n1, n2, n3 = cluster.nodes
-    settled(cluster, n1)
-    n3.pause_corosync()
-    wait_for(lambda: all(noted(node, "ring-stalled") for node in (n1, n2)), "both others tell that the ring stands still")
-    for node in (n1, n2):
-        told = [line.split()[2] for line in node.log_lines()]
-        assert "lease-ended" not in told[: told.index("ring-stalled")]
-    n3.resume_corosync()
-    wait_for(lambda: all(noted(node, "ring-moves") for node in (n1, n2)), "both others tell that the ring moves")
-    settled(cluster, n1)

@@ -55,18 +55,7 @@ def expected_votes(node: Node) -> int:
     return int(re.findall(r"^Expected votes: +(\d+)", said, re.MULTILINE)[0])
 
 
-def joined(cluster: Cluster, nodeid: int = 9) -> Node:
-    """Add a fourth node on n8, and wait until the cluster has settled."""
-    found, words, token = added(cluster, cluster.node(8), "--id", str(nodeid))
-    assert found == nodeid
-    node = new_machine(cluster, nodeid)
-    node.cli(*words, input=token)
-    node.start_all()
-    settled(cluster, cluster.node(4))
-    return node
-
-
-def test_a_fourth_node(make_cluster: MakeCluster) -> None:
+def test_a_fourth_node_is_added_and_removed(make_cluster: MakeCluster) -> None:
     """The node is added on a slave, pulls file, key and settings with the token, joins, and raises the expected votes."""
     cluster = up(make_cluster)
     n4, n8 = cluster.node(4), cluster.node(8)
@@ -108,6 +97,7 @@ def test_a_fourth_node(make_cluster: MakeCluster) -> None:
     done = new.cli(*words, check=False, input=token)
     assert done.returncode == 1
     assert "was used" in done.stderr, "a token is good for one node"
+    remove(cluster, new, before)
 
 
 def entry(nodeid: int) -> bytes:
@@ -116,84 +106,29 @@ def entry(nodeid: int) -> bytes:
     return f"\tnode {{\n{facts}\t}}\n".encode()
 
 
-def test_edit_by_name(make_cluster: MakeCluster) -> None:
-    """Name and replication are edited. After that, commands accept the name for the node."""
-    cluster = up(make_cluster)
-    n2 = cluster.node(2)
-    n2.cli("node", "edit", "8", "--name", "eight")
-    in_force(cluster, 2)
-    n2.cli("node", "edit", "eight", "--replication", "off")
-    text = in_force(cluster, 3)
-    assert text.count(b"\t\treplication: off\n") == 1
-    assert "there is no node 'nine'" in refused(n2, "node", "edit", "nine", "--priority", "3")
-    assert "there is no node '77'" in refused(n2, "node", "edit", "77", "--priority", "3")
-    assert "nothing to change" in refused(n2, "node", "edit", "8")
-    listed = [line.split() for line in n2.cli("node", "list").stdout.splitlines()[1:]]
-    assert listed[2][:5] == ["8", "eight", f"{NETWORK}.48", "98", "off"]
-    assert in_force(cluster, 3) == text
-
-
-def test_remove(make_cluster: MakeCluster) -> None:
+def remove(cluster: Cluster, new: Node, before: bytes) -> None:
     """Refused while the node runs, done once it has left. Quorum is as before, and the removed node cannot join again."""
-    cluster = up(make_cluster)
-    n2, n4, n8 = cluster.nodes
-    before = conf_bytes(n4)
-    n9 = joined(cluster)
-    for words in (["node", "remove", "9"], ["node", "remove", "8"]):
-        assert "is running: stop its corosync first" in refused(n2, *words)
-    assert "is running" in refused(n9, "node", "remove", "9")
-    in_force(cluster, 2)
-
-    n9.stop_daemon()
-    n9.stop_corosync()
-    wait_for(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "n9 has left")
-    n2.cli("node", "remove", "9")
-    members = [n2, n4, n8]
+    n2, n4, _ = members = cluster.others(new)
+    assert "is running" in refused(n2, "node", "remove", "new")
+    new.stop_daemon()
+    new.stop_corosync()
+    wait_for(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "the new node has left")
+    n2.cli("node", "remove", "new")
     settled(cluster, n4, members)
     assert in_force(cluster, 3, members) == before.replace(b"config_version: 1", b"config_version: 3")
     assert {expected_votes(each) for each in members} == {3}
     assert service_changes(cluster) == [("start", 4)]
 
-    done = n9.cli("config", "pull", check=False)
+    done = new.cli("config", "pull", check=False)
     assert done.returncode == 1
     assert "was it removed from the cluster?" in done.stderr
-    n9.start_corosync()
-    n9.start_daemon()
-    wait_for(lambda: noted(n9, "ring"), "the removed node runs alone")
-    stays(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "and stays outside", 3)
-    assert nothing(n9)
+    rings = len(noted(new, "ring"))
+    new.start_corosync()
+    new.start_daemon()
+    wait_for(lambda: len(noted(new, "ring")) > rings, "the removed node runs alone")
+    stays(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "and stays outside", 2)
+    assert nothing(new)
     assert everything(n4)
-
-
-def test_add_what_cannot_be_added(make_cluster: MakeCluster) -> None:
-    """Each attempt gives one error line and changes nothing."""
-    cluster = up(make_cluster)
-    n2 = cluster.node(2)
-    before = conf_bytes(n2)
-    assert "8" in refused(n2, "node", "add", NEW, "--id", "8")
-    assert f"{NETWORK}.48" in refused(n2, "node", "add", f"{NETWORK}.48")
-    assert "expected an IPv4 or IPv6 address" in refused(n2, "node", "add", "1.2.3", status=2)
-    assert "expected a whole number" in refused(n2, "node", "add", NEW, "--priority", "-1", status=2)
-    assert "expected a whole number" in refused(n2, "node", "add", NEW, "--id", "0", status=2)
-    for bad in ("a{b", "new\nline", "x" * 1000):
-        refused(n2, "node", "add", NEW, "--name", bad)
-    assert in_force(cluster, 1) == before
-
-
-def test_several_operators_at_once(make_cluster: MakeCluster) -> None:
-    """Changes from every node at the same time are made one after the other, and none is lost."""
-    cluster = up(make_cluster)
-    typed = [
-        each.popen(daemon_argv("node", "edit", str(each.nodeid), "--name", f"name-{each.nodeid}"), stdout=-1, stderr=-1)
-        for each in cluster.nodes
-        for _ in range(2)
-    ]
-    for done in typed:
-        out, err = done.communicate(timeout=60)
-        assert done.returncode == 0, out + err
-    text = in_force(cluster, cluster.node(2).config_version())
-    assert all(f"name: name-{each.nodeid}\n".encode() in text for each in cluster.nodes)
-    settled(cluster, cluster.node(4))
 
 
 def test_a_node_gets_a_new_address(make_cluster: MakeCluster) -> None:

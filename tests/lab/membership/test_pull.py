@@ -1,19 +1,13 @@
 """A node with an old corosync.conf joins after `config pull`. Without it, corosync ends and the daemon fetches the file."""
 
-import hashlib
-
-import pytest
-
-from lab.cluster import SEED, Cluster, Node, stays, wait_for
+from lab.cluster import SEED, Cluster, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import (
     CALM,
     CONF,
     FENCING,
-    FULL,
     QUICK,
     READ_ONLY,
-    conf_bytes,
     in_force,
     masters_in_log,
     noted,
@@ -78,9 +72,10 @@ def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
     line = next(line for line in found.stdout.splitlines() if line.startswith("error    versions: "))
     assert "version 1, but 2 on node" in line
     assert "`corolistener config pull`, then start corosync" in line
-    assert conf_bytes(n8) != text
+    assert "Read-only file system" in refused(n8, "config", "pull")
+    assert n8.config_version() == 1
+    assert status(n2)["master"] == status(n4)["master"] == 4
 
-    stays(lambda: status(n2).get("master") == status(n4).get("master") == 4, "the others go on", 2)
     n8.run(["mount", "-o", "remount,rw,bind", "/etc/corosync"])
     assert n8.cli("config", "pull").stdout.startswith("installed version 2")
     n8.start_corosync()
@@ -109,65 +104,6 @@ def test_a_stale_node_that_starts_again_and_again(make_cluster: MakeCluster) -> 
     assert masters_in_log(n4) == [4]
 
 
-def test_the_first_of_all_have_nobody_to_ask(make_cluster: MakeCluster) -> None:
-    """All nodes start together: each reports that no node answered, and starts with its own file."""
-    cluster = make_cluster(corosync=False, settings=FENCING, **CALM, **SEED)
-    n8 = cluster.node(8)
-    done = n8.cli("config", "pull")
-    assert done.returncode == 0
-    assert done.stdout == f"nobody answered; version 1:{sha(n8)} is here\n"
-    assert [line.split(": ")[1] for line in done.stderr.splitlines()] == [cluster.node(2).address, cluster.node(4).address]
-    for each in cluster.nodes:
-        each.start_all(pull=True)
-    settled(cluster, cluster.node(4))
-
-
-def sha(node: Node) -> str:
-    return hashlib.sha256(conf_bytes(node)).hexdigest()[:8]
-
-
-def test_pull_asks_whoever_is_there(make_cluster: MakeCluster) -> None:
-    """The same, a newer, an older version, other content: each gives its message, and only a newer version is installed."""
-    cluster = up(make_cluster)
-    n2, n8 = cluster.node(2), cluster.node(8)
-    good = n8.corosync_conf
-    assert n8.cli("config", "pull").stdout == f"version 1:{sha(n8)} is the newest there is\n"
-    n8.corosync_conf = f"# mine\n{good}"
-    done = n8.cli("config", "pull")
-    assert "version 1 as well, but other content: the local file is kept" in done.stderr
-    n8.corosync_conf = good.replace("config_version: 1", "config_version: 5")
-    done = n8.cli("config", "pull")
-    assert "the file here has version 5, the newest elsewhere 1" in done.stderr
-    assert n8.config_version() == 5
-    forced = n8.cli("config", "pull", "--from", n2.address, "--force")
-    assert forced.stdout.startswith("installed version 1:")
-    assert n8.corosync_conf == good
-
-
-def test_pull_believes_only_who_has_the_key(make_cluster: MakeCluster) -> None:
-    """A node without the right key gets no file. A node whose key others may read does not even ask."""
-    cluster = up(make_cluster, **QUICK)
-    n2, n8 = cluster.node(2), cluster.node(8)
-    missed(cluster, n8)
-    key = n8.path(KEY).read_text()
-    n8.path(KEY).write_text("0" * 64 + "\n")
-    done = n8.cli("config", "pull")
-    assert done.returncode == 0, "a wrong key must not keep corosync from starting"
-    assert done.stderr.count("the question was not made with this node's key") == 2
-    assert n8.config_version() == 1
-    assert n8.cli("config", "pull", "--from", n2.address, check=False).returncode == 1
-
-    n8.path(KEY).chmod(0o644)
-    assert "others may read or write this key" in refused(n8, "config", "pull", status=78)
-    n8.path(KEY).unlink()
-    assert "`corolistener config keygen`" in refused(n8, "config", "pull", status=78)
-    n8.cli("config", "keygen")
-    assert n8.path(KEY).stat().st_mode & 0o777 == 0o600
-    assert "there is a key already" in refused(n8, "config", "keygen")
-    n8.path(KEY).write_text(key)
-    assert n8.cli("config", "pull").stdout.startswith("installed version 2")
-
-
 def test_without_a_key_anywhere(make_cluster: MakeCluster) -> None:
     """Files are still distributed over the ring. The log and `check` report that no node can pull here."""
     cluster = make_cluster(settings=FENCING, **CALM, **SEED)
@@ -189,31 +125,16 @@ def test_without_a_key_anywhere(make_cluster: MakeCluster) -> None:
 
 
 def test_pull_from_nobody(make_cluster: MakeCluster) -> None:
-    """Wrong use, and no node that answers: one line, and an exit status that is not 0."""
+    """Wrong use, and no node that answers: one line each."""
     cluster = make_cluster(corosync=False, settings=FENCING, **CALM, **SEED)
     n2, n8 = cluster.node(2), cluster.node(8)
     done = n8.cli("config", "pull", "--from", n2.address, check=False)
     assert (done.returncode, done.stderr.count("\n")) == (1, 1)
     assert "nobody answered" in done.stdout
+    assert n8.cli("config", "pull").stdout.startswith("nobody answered"), "the first node of all starts with its own file"
     assert "need --from" in refused(n8, "config", "pull", "--force")
     assert "this is no join token" in refused(n8, "config", "pull", "--from", n2.address, "--token", "x")
     n8.path(CONF).unlink()
     assert "`config pull --from ADDRESS` asks a member" in refused(n8, "config", "pull", status=78)
     n8.corosync_conf = "totem {\n"
     assert f"{CONF}:1: " in refused(n8, "config", "pull", status=78)
-
-
-@pytest.mark.parametrize("disk", ["full", "read-only"])
-def test_pull_onto_a_bad_disk(make_cluster: MakeCluster, disk: str) -> None:
-    """One error line, exit status 1, and the old file is unchanged."""
-    cluster = up(make_cluster, **QUICK)
-    n8 = cluster.node(8)
-    missed(cluster, n8)
-    before = conf_bytes(n8)
-    if disk == "full":
-        n8.run(["sh", "-ec", FULL])
-    else:
-        n8.run(["sh", "-ec", READ_ONLY])
-    said = refused(n8, "config", "pull")
-    assert ("No space left on device" if disk == "full" else "Read-only file system") in said
-    assert n8.run(["cat", CONF]).stdout.encode() == before

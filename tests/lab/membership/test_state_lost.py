@@ -27,23 +27,16 @@ def restart_without(node: Node, *patterns: str) -> None:
     wait_for(lambda: len(noted(node, "hypervisor-connected")) > connected, "the daemon is connected again")
 
 
-def test_a_vm_whose_definition_is_lost_goes_on_and_is_defined_again() -> None:
-    with vms() as made:
-        n3 = made.node(3)
-        made.start("web", n3)
-        starts = made.witness.starts("web")
-        restart_without(n3, "/etc/libvirt/qemu/web.xml")
-        wait_for(lambda: n3.path("/etc/libvirt/qemu/web.xml").exists(), "it is defined again")
-        wait_for(lambda: noted(n3, "vm-definition-restored", vm="web"), "and that is logged")
-        made.runs_on("web", n3)
-        assert made.witness.starts("web") == starts
-
-
-def test_a_vm_that_libvirt_does_not_know_any_more_is_not_started_beside_itself() -> None:
+def test_a_vm_that_libvirt_forgets_is_defined_again_and_not_started_beside_itself() -> None:
     with vms(fencing=PATIENT) as made:
         n3 = made.node(3)
         made.start("web", n3)
         old = n3.hypervisor.processes()["web"]
+        restart_without(n3, "/etc/libvirt/qemu/web.xml")
+        wait_for(lambda: noted(n3, "vm-definition-restored", vm="web"), "it is defined again")
+        assert n3.path("/etc/libvirt/qemu/web.xml").exists()
+        assert n3.hypervisor.processes()["web"] == old
+
         restart_without(n3, "/run/libvirt/qemu/web.xml", "/etc/libvirt/qemu/web.xml")
         wait_for(lambda: n3.hypervisor.processes().get("web") not in (old, None), "it was started anew")
         made.runs_on("web", n3)
