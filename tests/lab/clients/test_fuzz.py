@@ -6,7 +6,9 @@ from corolistener.client import connect
 from lab.conftest import MakeCluster
 from lab.stories import CALM, FENCING, everything, noted, settled, status
 
-REQUESTS, SEED = 20_000, 20261130
+REQUESTS = 1500
+"""scripts/fuzz sends more."""
+SEED = 20261130
 
 
 def test_a_real_daemon_answers_every_broken_request(make_cluster: MakeCluster) -> None:
@@ -22,8 +24,8 @@ def test_a_real_daemon_answers_every_broken_request(make_cluster: MakeCluster) -
         )  # SQLite keeps the first reader's descriptor open for later readers
     found = real(n1.path("/run/corolistener"), daemon, n1.path("/var/log/corolistener.log"), REQUESTS, SEED)
     print(found)
-    assert found.codes["ok"] > 500
-    assert found.codes["bad-request"] > 500
+    assert found.codes["ok"] > REQUESTS / 40
+    assert found.codes["bad-request"] > REQUESTS / 40
     n1.cli("recover", check=False)  # in case a request started a panic and no later one ended it
     settled(cluster, n1)
     assert everything(n1)

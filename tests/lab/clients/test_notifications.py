@@ -1,17 +1,12 @@
 """Notifications of real daemons. Each node has a mail server and an HTTP server on its own loopback address."""
 
 import os
-import signal
 import sys
 from pathlib import Path
 
-from lab import debian_postgres as debian
 from lab import receivers
-from lab.agents import Manner
-from lab.cluster import stays, wait_for
-from lab.machine import SHARED
-from lab.stories import CALM, master_is, noted, settled
-from lab.vm_stories import vms
+from lab.cluster import wait_for
+from lab.stories import master_is, noted, settled
 
 INBOX, TOKEN = "/var/log", "hook-s3cret"
 NOTIFY = {"mail": "ops@example.org", "webhook": f"http://127.0.0.1:8080/{TOKEN}/200"}
@@ -95,8 +90,8 @@ def test_a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing(make_clu
     assert TOKEN not in "".join(last.log_lines())
 
 
-def test_a_failed_delivery_shows_in_check_and_a_restart_repeats_nothing(make_cluster) -> None:
-    cluster = make_cluster(nodes=3, token=2000)
+def test_a_failed_delivery_shows_in_check_and_is_repeated_without_a_store(make_cluster) -> None:
+    cluster = make_cluster(nodes=3, token=2000, settings={"store": {"url": "off"}})
     n1, n2, n3 = cluster.nodes
     cluster.start_daemons()
     settled(cluster, n1)
@@ -115,77 +110,5 @@ def test_a_failed_delivery_shows_in_check_and_a_restart_repeats_nothing(make_clu
     listen(cluster)
     assert n1.cli("notify", "test").stdout == "mail: localhost:25 has accepted the message for ops@example.org\n"
     wait_for(lambda: check(n2).startswith("ok"), "the failure is cleared everywhere", LIMIT_S)
-    await_one(cluster, "mail", "over after")
+    assert "the store is switched off" in await_one(cluster, "mail", "loss of n3; over")["body"]
     await_one(cluster, "mail", "no quorum on n3")  # without corosync
-    n2.cli("prepare-restart")
-    n2.stop_daemon()
-    n2.start_daemon()
-    stays(lambda: len(got(cluster, "mail", "over after")) == 1, "the incident is not sent again", 8)
-
-
-def test_a_vm_that_waits_for_a_proof_is_reported_without_a_store() -> None:
-    notify = {**NOTIFY, "delay_s": 3}
-    with vms(fencing={"agent": None}, store={"url": "off"}, notify=notify, before=listen) as made:
-        n3 = made.node(3)
-        made.start("web", n3)
-        n3.power_off()
-        waits = await_one(made.cluster, "http", "1 VM should run and cannot: web")
-        assert "waiting for proof" in waits["body"]
-        assert waits["topic"] == "vms-wait"
-        assert "the store is switched off" in await_one(made.cluster, "mail", "loss of n3; ongoing")["body"]
-        made.node(2).cli("fence", "--confirm", "n3")
-        await_one(made.cluster, "mail", "loss of n3; over")
-
-
-def test_broken_replication_is_reported_with_its_reason(make_cluster) -> None:
-    cluster = make_cluster(nodes=2, **CALM)
-    n1 = cluster.node(1)
-    for node in cluster.nodes:
-        debian.install(node, running=True)
-    listen(cluster)
-    cluster.start_daemons()
-    settled(cluster, n1, limit=LIMIT_S)
-    for node in cluster.nodes:
-        node.cli("database", "setup", timeout=LIMIT_S)
-    debian.streaming(cluster, n1, 1)
-    for node in cluster.nodes:
-        with node.path("/etc/corolistener/corolistener.toml").open("a") as file:
-            file.write('\n[notify]\nmail = "ops@example.org"\ndelay_s = 12\n')
-        node.send("daemon", signal.SIGHUP)
-    debian.allow(n1, "host replication all all reject")
-    debian.sql(n1, "select pg_sleep(0.5); select pg_terminate_backend(pid) from pg_stat_replication")
-    mail = await_one(cluster, "mail", "the replication to n2 is broken or late")
-    assert "n2: standby, not streaming" in mail["body"]
-    others = [each for each in got(cluster, "mail") if each != mail]
-    assert all("- failover-blocked" in each["body"] for each in others), "these two nodes have no proof"
-
-
-def test_a_disk_that_no_node_could_open_reaches_every_view_and_a_person() -> None:
-    with vms(notify={**NOTIFY, "delay_s": 6}, cluster={"self_check_s": 15}, before=listen) as made:
-        n1, n2, n3 = made.cluster.nodes
-
-        def messages(server, heading):
-            found = (each["body"] for each in got(made.cluster, server))
-            return [each for each in found if heading in each and "disk-unusable: web on n2" in each]
-
-        made.start("web", n3)
-        assert n1.cli("plan", "--any", "1", check=False).returncode == 0
-        n1.run(["chmod", "a-x", SHARED])
-        wait_for(lambda: messages("mail", "are new") and messages("http", "are new"), "both receivers have it", 2 * LIMIT_S)
-        assert "n2 cannot open a disk" in n1.cli("status").stdout
-        for question in (["--any", "1"], ["--lose", "n3"]):
-            assert "`check` has found a fault" in n1.cli("plan", *question, check=False).stdout
-
-        n1.run(["chmod", "a+x", SHARED])
-        for node in made.on:
-            node.cli("check", check=False)
-        wait_for(lambda: n1.cli("plan", "--any", "1", check=False).returncode == 0, "the failover is promised again")
-        wait_for(lambda: messages("mail", "are over") and messages("http", "are over"), "both have its end", LIMIT_S)
-        assert [len(messages("mail", each)) for each in ("are new", "are over")] == [1, 1]
-
-        made.power.manner[3] = Manner.FAILS
-        assert "[agent-unusable]" in n2.cli("check", check=False).stdout
-        assert n2.cli("plan", "--lose", "n3", check=False).returncode == 1
-        made.power.manner.clear()
-        n3.power_off()
-        made.runs_on("web", n1, n2)

@@ -44,7 +44,8 @@ while True:
 """
 MEMORY_MIB = 60
 """The daemon's memory must not grow by more than this."""
-LONG_S = 25.0
+LONG_S = 12.0
+"""Longer than a lease."""
 
 
 def crowd(node: Node, many: int, asks: int, reads: bool) -> Entered:

@@ -1,20 +1,24 @@
 """Operator requests about VMs and nodes between real daemons: sent to any node, decided by the master, visible on all."""
 
 import json
+from collections.abc import Iterator
 
 import pytest
 
 from lab.cluster import SEED, Cluster, Node, wait_for
-from lab.conftest import MakeCluster
+from lab.conftest import raise_cluster
 from lab.stories import CALM, FENCING, PATIENT, refused, settled
 
 
-@pytest.fixture
-def cluster(make_cluster: MakeCluster) -> Cluster:
+@pytest.fixture(scope="module")
+def cluster(machine_can: None) -> Iterator[Cluster]:
     """VMmanager's sample with n4 as master. Maintenance of nodes needs no hypervisor."""
-    made = make_cluster(daemons=True, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM, **SEED)
-    settled(made, made.node(4))
-    return made
+    made = raise_cluster(True, True, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM, **SEED)
+    try:
+        settled(made, made.node(4))
+        yield made
+    finally:
+        made.down()
 
 
 def maintenance(node: Node) -> list[int]:
@@ -38,6 +42,7 @@ def test_maintenance_is_ordered_anywhere_and_known_everywhere(cluster: Cluster) 
     assert n4.cli("maintenance", "2", "off").stdout.endswith("is given VMs again\n")
     assert "is not in maintenance" in refused(n2, "maintenance", "2", "off")
     assert n2.cli("drain", "8").stdout.endswith("is drained, and safe to switch off\n")
+    n2.cli("maintenance", "8", "off")
 
 
 def test_what_there_is_not_is_refused_by_the_master_in_one_line(cluster: Cluster) -> None:

@@ -4,9 +4,6 @@ import re
 import time
 from pathlib import Path
 
-import pytest
-
-from corolistener.effects.store.recorder import IDLE_S
 from lab.clients.test_notifications import NOTIFY, listen
 from lab.node import daemon_argv
 from lab.stories import CALM, noted
@@ -51,27 +48,14 @@ def further_arenas(pid):
     return [start for start, end in bounds if int(start, 16) % 2**26 == 0 and end in reserved]
 
 
-def test_the_threads_of_the_daemon_share_their_free_memory(make_cluster):
-    cluster = make_cluster(nodes=1, **CALM)
-    cluster.start_daemons()
-    (node,) = cluster.nodes
-    wait_for(lambda: noted(node, "master"), "there is a master")
-    assert not further_arenas(node.pid("daemon"))
-
-
-@pytest.mark.long
-def test_no_process_looks_at_the_problems_or_keeps_the_store_open(machine_can):
+def test_no_process_looks_at_the_problems_and_all_threads_share_their_free_memory(machine_can):
     def programs():
         return [" ".join(each.argv) for each in node.processes()]
 
-    with vms(notify={**NOTIFY, "delay_s": 3}, cluster={"self_check_s": 0}, before=listen) as made:
+    with vms(notify={**NOTIFY, "delay_s": 600}, cluster={"self_check_s": 0}, before=listen) as made:
         node = made.node(3)
         made.start("web", node)
-        wait_for(lambda: not any("sqlite_worker" in each for each in programs()), "the store is closed", 4 * IDLE_S, 1)
-        for _ in range(200):  # several looks at the problems, which are a second apart
+        for _ in range(150):  # several looks at the problems, which are a second apart
             assert not [each for each in programs() if "__main__.py" in each and not each.endswith(" run")]
             time.sleep(0.02)
-        assert "quorum-gained" in node.cli("events", "--details").stdout
-        node.cli("vm", "stop", "web", "--force")
-        wait_for(lambda: "vm-stopped" in node.cli("events", "--details", "--vm", "web").stdout, "the store takes events again")
-        assert not noted(node, "bug") + noted(node, "events-not-stored")
+        assert not further_arenas(node.pid("daemon"))

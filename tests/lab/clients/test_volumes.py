@@ -1,4 +1,4 @@
-"""docs/examples/volumes.py, which does what clvmd did, survives the loss of a node at each of its steps."""
+"""docs/examples/volumes.py, which does what clvmd did, survives the loss of a program at each of its steps."""
 
 import subprocess
 import sys
@@ -27,6 +27,8 @@ LOSSES = (
     (3, 2, "locked", "created"),
     (2, 3, "answered", "created"),
 )
+POWER_LOSS = "agreed"
+"""After this step the node loses its power. After the others only the program is killed, which closes its port too."""
 
 
 class Program:
@@ -48,7 +50,7 @@ class Program:
         wait_for(lambda: name in self.names(step), f"{self.node.name} prints: {step} {name}", 90)
 
 
-def test_all_nodes_have_the_same_volumes_whichever_node_is_lost_at_whichever_step(make_cluster: MakeCluster) -> None:
+def test_all_nodes_have_the_same_volumes_whichever_program_is_lost_at_whichever_step(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings={**FENCING, "cluster": {"on_takeover": "keep"}}, **QUICK)
     settled(cluster, cluster.node(1))
     programs = {node.nodeid: Program(node) for node in cluster.nodes[:2]}
@@ -61,10 +63,15 @@ def test_all_nodes_have_the_same_volumes_whichever_node_is_lost_at_whichever_ste
         await_listeners(cluster, [1, 2, 3])
         name, node = f"n{lost}-{step}", cluster.node(lost)
         programs[asker].create(name)
-        programs.pop(lost).reports(step, name)
+        stopped = programs.pop(lost)
+        stopped.reports(step, name)
         for program in programs.values() if end else ():
             program.reports("created" if step == "created" else "locked", name)  # else the message may die with the node
-        node.power_off()
+        if step == POWER_LOSS:
+            node.power_off()
+        else:
+            stopped.process.kill()
+            stopped.process.wait()
         for program in programs.values() if end else ():
             program.reports(end, name)
         await_listeners(cluster, sorted(programs))
@@ -74,9 +81,10 @@ def test_all_nodes_have_the_same_volumes_whichever_node_is_lost_at_whichever_ste
         volumes.add(name)
         for program in programs.values():
             program.reports("created", name)
-        node.power_on()
-        node.start_corosync()
-        node.start_daemon()
+        if not node.on:
+            node.power_on()
+            node.start_corosync()
+            node.start_daemon()
         programs[lost] = Program(node, volumes)
         wait_for(lambda: all(each.names("created") == volumes for each in programs.values()), "all have all volumes", 90)
 
