@@ -40,20 +40,23 @@ def whole(made: Vms) -> None:
 
 
 @contextlib.contextmanager
-def empty_pair(**options: Any) -> Iterator[Vms]:
-    """Provide the cluster without VMs. n1 is master. `options` are those of `vms`."""
+def empty_pair(watchdog_ms: int | None = 20_000, **options: Any) -> Iterator[Vms]:
+    """Provide the cluster without VMs. n1 is master.
+
+    `watchdog_ms` None is the default timeout. `options` are those of `vms`.
+    """
     if why := disk.cannot():
         pytest.skip(f"no shared disk here: {why}")
-    fencing = sites.DEFAULTS | {"agent": None, "watchdog_timeout_ms": 20_000}
+    fencing = sites.DEFAULTS | {"agent": None, "watchdog_timeout_ms": watchdog_ms}
     settings = {"fencing": fencing, "disk": disk.USUAL, **NO_SERVICE}
     with vms(2, conf=conf, timers=sites.TIMERS, dogs=True, **settings, **options) as made:
         yield made
 
 
 @contextlib.contextmanager
-def pair(returning: bool = True) -> Iterator[Vms]:
-    """Provide the cluster with web on n2. With `returning`, VMs return soon after a maintenance."""
-    with empty_pair(vms={"return_after_maintenance": returning, "hold_off_s": 5}) as made:
+def pair(returning: bool = True, **options: Any) -> Iterator[Vms]:
+    """Provide the cluster with web on n2. With `returning`, VMs return soon after a maintenance. See `empty_pair`."""
+    with empty_pair(vms={"return_after_maintenance": returning, "hold_off_s": 5}, **options) as made:
         made.start("web", made.node(2))
         whole(made)
         yield made

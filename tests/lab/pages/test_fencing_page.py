@@ -28,7 +28,7 @@ def lose(lost, asked):
 def test_the_page(machine_can):
     if reason := bmc.cannot():
         pytest.skip(f"no lab with a BMC here: {reason}")
-    with pair(returning=False) as made, Typist(made.cluster.nodes, BMC) as typist:
+    with pair(returning=False, watchdog_ms=None) as made, Typist(made.cluster.nodes, BMC) as typist:
         n1, n2 = made.cluster.nodes
         (plan,) = manual.steps("fencing", "Choose the means")
         typist.repeat(plan)

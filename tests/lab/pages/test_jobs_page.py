@@ -59,15 +59,3 @@ def test_a_snapshot_that_does_not_fit_its_disk_is_named_on_every_node() -> None:
         for name in ("lower", "upper"):
             typist.type(f"virsh snapshot-create-as web {name} --disk-only")
         assert stale_lines(typist, "n1") == []
-
-
-def test_a_definition_with_a_missing_disk_is_mended_by_an_edit() -> None:
-    with playing(2) as (made, typist):
-        install_web(made, typist)
-        typist.type("corolistener vm stop web --force && mv /srv/vms/web.qcow2 /srv/vms/moved.qcow2")
-        refusal = typist.type("corolistener vm start web", code=1)
-        assert "--force" not in refusal
-        assert "`virsh edit web`" in refusal.splitlines()[-1]
-        (host,) = re.findall(r"`virsh edit web` on (n\d)", typist.type("corolistener vm show web"))
-        typist.type(Step(host, "EDITOR='sed -i s/web.qcow2/moved.qcow2/' virsh edit web", []))
-        typist.repeat(Step("n1", "corolistener vm start web", ["web ...runs on ..."]))

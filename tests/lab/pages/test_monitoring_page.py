@@ -27,7 +27,7 @@ def first(heading):
 
 
 def test_mail_a_failover_and_a_dead_switch(machine_can):
-    with pair() as made, Typist(made.cluster.nodes) as typist:
+    with pair(watchdog_ms=None) as made, Typist(made.cluster.nodes) as typist:
         n1, n2 = made.cluster.nodes
         set_address, send_test, failing_test, set_relay = manual.steps("monitoring", "Notifications")
         typist.type(set_address)

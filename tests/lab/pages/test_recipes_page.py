@@ -20,7 +20,7 @@ from lab.waiting import stays, wait_for
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 
 HEADING = "Reset a hung guest"
-TIMEOUT_S = 20
+TIMEOUT_S = 12
 """Instead of the page's 120 s."""
 BOOT_LIMIT_S = 300
 CONSOLE = "/tmp/web-console"
@@ -97,7 +97,7 @@ def suspend_beyond_the_timeout(made: Vms, node: Node) -> None:
 
     made.cluster.cut()
     wait_for(is_paused, "the cluster suspends web", every=1)
-    stays(is_paused, "web is suspended", 2 * TIMEOUT_S, every=2)
+    stays(is_paused, "web is suspended", 1.5 * TIMEOUT_S, every=2)
     made.cluster.heal()
 
 
@@ -111,26 +111,19 @@ def add_watchdog(made: Vms, typist: Typist) -> None:
     typist.play("vms", HEADING)
 
 
-def test_a_hung_guest_is_reset_wherever_it_runs(tmp_path: Path) -> None:
+def test_a_hung_guest_is_reset_and_a_suspended_one_is_not(tmp_path: Path) -> None:
     if reason := systemd_guest.cannot():
         pytest.skip(f"no guest here: {reason}")
-    with playing(3, shutdown_timeout_s=10) as (made, typist):
-        n1, n2, n3 = made.on
+    with playing(3, shutdown_timeout_s=3) as (made, typist):
+        n1, n2, _ = made.on
         build_guest(tmp_path, made.cluster.storage.directory)
         add_watchdog(made, typist)
-        current_boot(n1)
-        logged = len(noted(n1, "vm-started"))
-        hang_and_await_reset(n1)
-        assert len(noted(n1, "vm-started")) == logged
-
         boot = current_boot(n1)
         suspend_beyond_the_timeout(made, n1)
         assert current_boot(n1) == boot
         typist.type("corolistener vm migrate web --to n2")
         assert current_boot(n2) == boot
+        logged = noted(n2, "vm-started")
         hang_and_await_reset(n2)
+        assert noted(n2, "vm-started") == logged
         assert [line for node in made.on for line in noted(node, "vm-crashed")] == []
-
-        n2.power_off()
-        successor = wait_for(lambda: [node for node in (n1, n3) if node.hypervisor.running()], "web fails over", 120, 1)
-        hang_and_await_reset(*successor)

@@ -121,7 +121,7 @@ def lose_a_host_and_then_the_survivor(made: Vms, typist: Typist) -> None:
 
 
 def test_each_fault_looks_as_shown_and_its_remedy_works() -> None:
-    with pair() as made, Typist(made.cluster.nodes, {"web.qcow2": "web.img"}) as typist:
+    with pair(watchdog_ms=None) as made, Typist(made.cluster.nodes, {"web.qcow2": "web.img"}) as typist:
         typist.play("troubleshooting", "First look")
         on_n1, _ = typist.play("troubleshooting", "You fear a split brain")
         assert not on_n1.strip()
