@@ -91,7 +91,8 @@ def test_a_split_has_one_winner_that_suspends_nothing_and_the_loser_never_goes_o
         goes_on(made, n1, *BOTH)
         assert made.proofs(n2) == {"disk"}
         assert not noted(n1, "lease-ended")
-        assert "held by n1, without n2" in n2.cli("status", check=False).stdout
+        assert status(n2)["arbiter"]["holders"] == [1]
+        assert status(n2)["arbiter"]["without"] == [2]
         assert "held by n1, without n2" in n2.cli("disk", "status").stdout
         assert [n1.quorate(), n2.quorate()] == [True, False]
 

@@ -75,7 +75,7 @@ def test_three_nodes_shrink_to_two_that_fail_over() -> None:
         wait_for(lambda: len(n1.membership().members) == 2, "n3 has left the ring")
         done = n1.cli("node", "remove", "n3")
         assert "two nodes fail over only with" in done.stdout
-        assert not done.stderr
+        assert "corolistener fence agent list" in done.stderr, "the agent still names n3"
         wait_for(lambda: survivable(n2, n1), "n2 could go on alone")
         n1.power_off()
         goes_on(made, n2, *BOTH)
