@@ -8,7 +8,7 @@ from corolistener.core.model.reports import OutgoingJob, Pause, SourceMemory
 from corolistener.core.protocol.actions import MigrateVm, StopVm
 from corolistener.core.protocol.events import HandedOver, HypervisorLost
 
-from .sides import BY_USER, FAILED, HOME, JOB, MOVING, RUNNING, SOURCE, SUSPENDED, TARGET, source
+from .sides import BY_USER, FAILED, HOME, JOB, MOVING, RUNNING, SOURCE, SUSPENDED, TARGET, Side, source
 
 
 def said(side):
@@ -86,3 +86,16 @@ def test_a_source_that_has_sent_all_does_not_outlast_its_targets_lock(sent, away
         side.state.group.members = (1, SOURCE)
         del side.state.group.peers[TARGET]
     assert bool(side.does(StopVm)) is destroyed
+
+
+def test_a_users_job_is_refused_for_an_instance_that_has_arrived_paused():
+    """QEMU before 10.0 would abort. The label may not show the arrival, so the hypervisor's report names no obstacle."""
+    side = Side(TARGET, row=BY_USER)
+    side.sees(SUSPENDED, Pause.USER)
+    side.records(replace(HOME, node=TARGET))
+    side.sees(SUSPENDED, Pause.USER, job=replace(JOB, id="second"))
+    assert "QEMU could crash" in said(side).job.why
+
+    side.sees(RUNNING)
+    side.sees(SUSPENDED, Pause.USER, job=replace(JOB, id="third"))
+    assert not said(side).job.why
