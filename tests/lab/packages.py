@@ -34,8 +34,9 @@ def builder(release: str = "") -> Iterator[Host]:
 
 def build(directory: Path, release: str = "") -> Path:
     """Put the package of the checkout, or of this commit, into the directory, and return its path."""
+    env = ENV | {"DEB_BUILD_OPTIONS": "noopt nostrip"} if release else ENV  # an earlier release is only upgraded
     with builder(release) as made:
-        built = made.run(["/root/scripts/package"], env=ENV, timeout=BUILD_LIMIT_S).stdout.strip()
+        built = made.run(["/root/scripts/package"], env=env, timeout=BUILD_LIMIT_S).stdout.strip()
         return Path(shutil.copy(made.path(built), directory))
 
 

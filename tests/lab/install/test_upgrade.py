@@ -22,12 +22,19 @@ FIRST = "fcaa2b9"
 """It has neither shared settings nor an event store."""
 SHARED_KEYS = ("vms.hold_off_s", "cluster.self_check_s")
 """Releases up to 0.7.0 store the second behind a mark."""
-MEMFD = """
+SYSTEM_CALLS = """
 import ctypes, os
+libc = ctypes.CDLL(None, use_errno=True)
+def checked(result):
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 if not hasattr(os, "memfd_create"):
-    os.memfd_create = lambda name: ctypes.CDLL(None).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+    os.memfd_create = lambda name: checked(libc.memfd_create(name.encode(), 1))  # MFD_CLOEXEC
+if not hasattr(os, "pidfd_open"):
+    os.pidfd_open = lambda pid, flags=0: checked(libc.syscall(434, pid, flags))
 """
-"""The first release needs os.memfd_create, which a Python that was built for an old glibc lacks."""
+"""The first release needs these two functions, which a Python that was built for an old glibc lacks."""
 
 
 def built(commit: str) -> Path:
@@ -47,7 +54,7 @@ def cluster_of(release: Path):
     """
     if release.name != FIRST:
         return vms(fencing=PATIENT, release=release)
-    (release / "sitecustomize.py").write_text(MEMFD)
+    (release / "sitecustomize.py").write_text(SYSTEM_CALLS)
     return vms(fencing=PATIENT, release=release, vms={"migrate_tls": None, "on_shutdown": "stop"})
 
 
