@@ -53,8 +53,7 @@ def upgrade_as_the_guide_says(typist: Typist, machine: Host) -> None:
     assert "trixie" in machine.path("/usr/lib/os-release").read_text()
     typist.type(wait)
     typist.type(end)
-    shown = [each.replace("1 of 1 VM", "4 of 4 VMs") for each in dry_run.shown]
-    typist.repeat(manual.Step(dry_run.host, dry_run.command, shown))
+    typist.repeat(dry_run)
 
 
 def try_a_vm_that_13_refuses(typist: Typist) -> None:
@@ -67,18 +66,25 @@ def try_a_vm_that_13_refuses(typist: Typist) -> None:
     typist.type("corolistener vm stop qxl --force && virsh undefine qxl")
 
 
+def start_vms(machine: Host, *names: str) -> None:
+    image = base64.b64encode(gzip.compress(guest.image())).decode()
+    for name in names:
+        start = everyday.START.format(vm=name, directory=SHARED, image=image)
+        create = f"$new --name $vm --import --disk $at.qcow2,cache=none,bus=virtio {KINDS[name]}"
+        shell(machine)(f"{start}image $at.qcow2; {create}")
+    wait_for(lambda: running(machine) >= set(names), "the VMs are managed", every=1)
+
+
 def test_vms_move_to_an_upgraded_host_and_fail_over_to_debian_12(rack: Cluster, package: Path) -> None:
     old, new = rack.add_hosts(2, "everyday")
     found(old, new, package)
-    image = base64.b64encode(gzip.compress(guest.image())).decode()
-    for name, options in KINDS.items():
-        start = everyday.START.format(vm=name, directory=SHARED, image=image)
-        shell(old)(f"{start}image $at.qcow2; $new --name $vm --import --disk $at.qcow2,cache=none,bus=virtio {options}")
-    wait_for(lambda: running(old) == set(KINDS), "the VMs are managed", every=1)
-    made = {name: stored_definition(old, name) for name in KINDS}
+    first, *others = KINDS
+    start_vms(old, first)
     with Typist([old, new]) as typist:
         upgrade_as_the_guide_says(typist, new)
         try_a_vm_that_13_refuses(typist)
+    start_vms(old, *others)
+    made = {name: stored_definition(old, name) for name in KINDS}
 
     old.run(["corolistener", "drain", old.name])
     old.run(["corolistener", "maintenance", old.name, "off", "--stay"])
