@@ -29,10 +29,14 @@ class Before:
         """Return how often the guest has booted since."""
         return self.rack.witness.counts.starts - self.starts
 
+    def log_lines(self, code, *nodes):
+        """Return the lines with a code that these nodes have logged since."""
+        journals = (node.sh(f"journalctl -u {DAEMON} --since @{self.at:.3f}") for node in nodes)
+        return [line for each in journals for line in each.splitlines() if f"]: {code}" in line]
+
     def logged(self, code, *nodes):
         """Return how often these nodes have logged a code since."""
-        journals = (node.sh(f"journalctl -u {DAEMON} --since @{self.at:.3f}") for node in nodes)
-        return sum(each.count(f"]: {code}") for each in journals)
+        return len(self.log_lines(code, *nodes))
 
     def await_log(self, code, *nodes):
         self.rack.wait_for(lambda: self.logged(code, *nodes), code, 200, 0.5)

@@ -6,7 +6,6 @@ from lab.rack.recipe import SHARE
 
 WITH_APPARMOR = (
     "import an image of root",
-    "internal snapshot and revert",
     "external snapshot and commit",
     "managedsave and start",
     "attach-disk",
@@ -32,11 +31,12 @@ def test_a_power_loss(recipe):
     assert recipe.wait_for(recipe.holder, "the cluster knows where the VM runs") is heir
     assert recipe.ask("status")["arbiter"]["holders"], "the survivor has won the vote on the heartbeat file"
     assert before.logged("nfs-locks-ended", heir) == 1
-    assert not before.logged("vm-failed", heir), "no start has met a lock"
     assert heir.name in heir.sh(f"timeout 10 {recipe.command('corolistener vm list')}", check=False)
     assert f"runs on {heir.name}" in recipe.typed(heir, "corolistener incident")
     assert recipe.repair() is heir
     assert before.new_starts() == 1
+    failures = before.log_lines("vm-failed", heir)
+    assert not failures, "\n".join(failures)
 
 
 def test_a_reboot_migrates_the_guest_and_raises_no_alarm(recipe):

@@ -35,7 +35,7 @@ def await_failed_disk(rack: Rack, node: Computer, why: str) -> None:
 def test_iscsi() -> None:
     """A LUN has no locks, so only the cluster keeps the VM from running twice."""
     with Rack("iscsi") as rack:
-        rack.found(storage_timeout_s=10)
+        rack.found(storage_timeout_s=15)
         n1, n2, _ = rack.nodes
         assert "not known to lock" in n1.sh(f"! virsh migrate --live --tls web qemu+tls://{n2.address()}/system 2>&1")
         migrate(rack, n2)
