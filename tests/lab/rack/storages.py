@@ -18,7 +18,7 @@ from typing import ClassVar
 from lab.cluster import Cluster
 from lab.guest import COUNTS, SECTOR
 from lab.host import Host
-from lab.machine import SHARED, Machine
+from lab.machine import CHECKOUT, SHARED, Machine
 from lab.rack.computer import LIMIT_S, RING, STORAGE, Computer
 from lab.rack.witness import sector_of
 
@@ -126,6 +126,30 @@ class Ganesha(Nfs):
 
     def await_end_of_grace(self) -> None:
         self.server.sh("""timeout 200 sh -c 'until grep -qs "NOT IN GRACE" /var/log/ganesha/ganesha.log; do sleep 1; done'""")
+
+
+class ReleasingNfs(Nfs):
+    """NFSv4 whose server ends the locks of a lost node when the storage hook asks for that."""
+
+    serve = f"""{Nfs.serve}
+        cp {CHECKOUT}/vmmgr_hooks/storage /usr/local/sbin/corolistener-storage
+        ssh-keygen -q -t ed25519 -N '' -f /root/key
+        mkdir -p /root/.ssh
+        only='restrict,command="/usr/local/sbin/corolistener-storage expire"'
+        echo "$only $(cat /root/key.pub)" >/root/.ssh/authorized_keys
+        systemctl enable --now ssh
+        sync
+    """
+    settings: ClassVar = {"release_locks": True}
+
+    def start(self) -> None:
+        """Set the server up. All nodes get the same key."""
+        super().start()
+        self.attach += f"""
+            mkdir -p /root/.ssh
+            (umask 077; echo '{self.server.sh("cat /root/key")}' >/root/.ssh/id_ed25519)
+            ssh-keyscan -t ed25519 {ADDRESS} >/root/.ssh/known_hosts
+        """
 
 
 class Iscsi(Served):
@@ -271,6 +295,7 @@ class Ceph:
 Storage = Nfs | Iscsi | Ceph
 KINDS: dict[str, Callable[[Cluster], Storage]] = {
     "nfs4": lambda lab: Nfs(lab, "vers=4.2,hard"),
+    "released": lambda lab: ReleasingNfs(lab, "vers=4.2,hard"),
     "nfs3": lambda lab: Nfs(lab, "vers=3,hard"),
     "nolock": lambda lab: Nfs(lab, "vers=3,hard,nolock"),
     "iscsi": Iscsi,
