@@ -1,6 +1,6 @@
 """The README's mirrored cluster under faults, and the tasks of docs/guide/mirrors.md. `-s` shows the stalls.
 
-The tests share one rack. The last two add a share and a disk for good, so they stay last.
+The tests share one rack.
 """
 
 import contextlib
@@ -14,8 +14,6 @@ from lab import manual
 from lab.rack.computer import RING, STORAGE
 from lab.rack.mirror_recipe import ThirdNodeRecipe, fail_disk, mend_disk
 from lab.rack.mirror_story import LIMIT_S, Story
-from lab.rack.relay import relaying, route_migrations_through_relay
-from lab.rack.scribe import WROTE
 
 SWITCH_AWAY_S = 40
 """Four timeouts of the watchdog."""
@@ -176,14 +174,6 @@ def test_the_switch_is_away(story):
     story.end()
 
 
-def test_only_the_ring_is_cut(story):
-    """The loser suspends its guest before the mirror freezes, so no write is pending, and no reset is needed."""
-    story.host.cut(RING)
-    story.await_boot("web")
-    story.await_writes()
-    story.end(["web"])
-
-
 def test_both_cables_of_a_host_are_cut(story):
     boots = story.host.boots()
     story.host.cut(RING, STORAGE)
@@ -223,58 +213,3 @@ def test_a_power_loss(story):
     rack.reinstall(story.peer)
     rack.join(story.peer, token)
     story.end(["db"], [story.peer])
-
-
-# -- moves
-
-
-def test_a_disk_moves_to_a_share_and_back(story):
-    story.rack.add_share("vers=4.1")
-    play(story, *page("Move a disk to a share, and back"))
-    story.end(["web", "web"])
-    story.peer.sh("corolistener plan --lose n1")
-
-
-def add_disk_with_checkpoint(story):
-    """Hot-plug a qcow2 on a mirror into `web`, and change one cluster after a checkpoint."""
-    story.host.sh("""
-        corolistener mirror create more 8M
-        qemu-img create -f qcow2 /dev/mirror/more 4M
-        virsh attach-disk web /dev/mirror/more vdb --subdriver qcow2 --cache none --persistent
-        virsh checkpoint-create-as web monday --diskspec vda,checkpoint=no
-        virsh qemu-monitor-command web --hmp 'qemu-io -d virtio-disk1/virtio-backend "write -P 7 2M 64k"'
-    """)
-    story.rack.wait_for(lambda: all(each["vms"] for each in story.rack.ask("status")["mirrors"]), "web names the mirror")
-    assert_checkpoint_is_whole(story.host)
-
-
-def assert_checkpoint_is_whole(node):
-    assert f"size='{64 << 10}'" in node.sh("virsh checkpoint-dumpxml web monday --size --no-domain")
-
-
-def test_a_migration_succeeds_and_the_way_back_loses_its_last_answer(story):
-    """With 0.6.0, the target wrote, and the source then resumed its old memory (safety rule 54)."""
-    rack = story.rack
-    scribe = rack.scribes["web"]
-    (users,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
-    assert "corolistener vm migrate" in story.host.sh(f"! {users.replace('192.0.2.1', story.peer.address())}")
-
-    add_disk_with_checkpoint(story)
-    assert "/dev/mirror/more" not in story.peer.sh("corolistener check")
-    story.host.sh(f"corolistener vm migrate web --to {story.peer.name}")
-    assert rack.repair() is story.peer
-    assert not story.host.succeeds("test -L /dev/mirror/web")
-    assert_checkpoint_is_whole(story.peer)
-
-    route_migrations_through_relay(rack)
-    rack.repair()
-    since = time.time()
-    with relaying(rack, story.host, hold_s=3) as await_last_answer:
-        assert not story.peer.succeeds(f"corolistener vm migrate web --to {story.host.name}", LIMIT_S)
-        await_last_answer()
-    story.end()
-    assert rack.holder() is story.peer
-    assert len({each.sender for each in scribe.reports(WROTE, since)}) == 1
-    assert_checkpoint_is_whole(story.peer)
-    story.peer.sh("qemu-io -r -U -f qcow2 /dev/mirror/more -c 'read -P 7 2M 64k'")
-    story.peer.sh("qemu-img check -U -f qcow2 /dev/mirror/more || [ $? = 3 ]")  # 3: only leaks

@@ -1,6 +1,6 @@
-"""A mirrored pair with qnetd goes from the previous release to this package, and then gets a third node.
+"""A mirrored pair with qnetd goes from the previous release to this package, and meets faults. Its guests write all the time.
 
-The guests write all the time. The tests share one rack, and the last one leaves it without qnetd.
+The tests share one rack. Keep their order: the second changes the route of migrations for good, and the third removes qnetd.
 """
 
 import shlex
@@ -13,8 +13,9 @@ from unit.effects.vm.drivers.test_latch_0_8 import ADD_LATCH
 from lab import manual
 from lab.install.test_install import invitation
 from lab.rack.mirror_recipe import MirrorRecipe
-from lab.rack.mirror_story import Story
-from lab.rack.scribe import BOOTED
+from lab.rack.mirror_story import LIMIT_S, Story
+from lab.rack.relay import relaying, route_migrations_through_relay
+from lab.rack.scribe import BOOTED, WROTE
 from lab.rack.updates import await_new_keepers, install
 
 
@@ -43,6 +44,51 @@ def test_a_power_loss_after_the_upgrade(upgraded):
     story.await_boot("web")
     story.await_writes()
     story.end(["web"], [story.host])
+
+
+def add_disk_with_checkpoint(story):
+    """Hot-plug a qcow2 on a mirror into `web`, and change one cluster after a checkpoint."""
+    story.host.sh("""
+        corolistener mirror create more 8M
+        qemu-img create -f qcow2 /dev/mirror/more 4M
+        virsh attach-disk web /dev/mirror/more vdb --subdriver qcow2 --cache none --persistent
+        virsh checkpoint-create-as web monday --diskspec vdb,checkpoint=bitmap
+        virsh qemu-monitor-command web --hmp 'qemu-io -d virtio-disk1/virtio-backend "write -P 7 2M 64k"'
+    """)
+    story.rack.wait_for(lambda: all(each["vms"] for each in story.rack.ask("status")["mirrors"]), "web names the mirror")
+    assert_checkpoint_is_whole(story.host)
+
+
+def assert_checkpoint_is_whole(node):
+    assert f"size='{64 << 10}'" in node.sh("virsh checkpoint-dumpxml web monday --size --no-domain")
+
+
+def test_a_migration_succeeds_and_the_way_back_loses_its_last_answer(upgraded):
+    """With 0.6.0, the target wrote, and the source then resumed its old memory (safety rule 54)."""
+    story = Story(upgraded)
+    scribe = upgraded.scribes["web"]
+    (users,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
+    assert "corolistener vm migrate" in story.host.sh(f"! {users.replace('192.0.2.1', story.peer.address())}")
+
+    add_disk_with_checkpoint(story)
+    assert "/dev/mirror/more" not in story.peer.sh("corolistener check")
+    story.host.sh(f"corolistener vm migrate web --to {story.peer.name}")
+    assert upgraded.repair() is story.peer
+    assert not story.host.succeeds("test -L /dev/mirror/web")
+    assert_checkpoint_is_whole(story.peer)
+
+    route_migrations_through_relay(upgraded)
+    upgraded.repair()
+    since = time.time()
+    with relaying(upgraded, story.host, hold_s=3) as await_last_answer:
+        assert not story.peer.succeeds(f"corolistener vm migrate web --to {story.host.name}", LIMIT_S)
+        await_last_answer()
+    story.end()
+    assert upgraded.holder() is story.peer
+    assert len({each.sender for each in scribe.reports(WROTE, since)}) == 1
+    assert_checkpoint_is_whole(story.peer)
+    story.peer.sh("qemu-io -r -U -f qcow2 /dev/mirror/more -c 'read -P 7 2M 64k'")
+    story.peer.sh("qemu-img check -U -f qcow2 /dev/mirror/more || [ $? = 3 ]")  # 3: only leaks
 
 
 def test_a_third_node_replaces_qnetd(upgraded):
