@@ -102,9 +102,11 @@ def test_a_start_that_is_in_doubt_blocks_the_failover():
 
 @pytest.fixture(scope="module")
 def watcher():
-    made = SimpleNamespace(snapshot=Snapshot())
-    made.pages = Pages(made, Questions("/nonexistent"), "", in_cockpit=False)
-    return made
+    """A question to the daemon may outlast its page, so all pages share one event loop."""
+    with asyncio.Runner() as runner:
+        made = SimpleNamespace(snapshot=Snapshot(), run=runner.run)
+        made.pages = Pages(made, Questions("/nonexistent"), "", in_cockpit=False)
+        yield made
 
 
 @pytest.mark.parametrize("code", RULES)
@@ -116,7 +118,7 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
     assert is_folded == (code == "on-hold"), "it never occurs without its cause"
     parts = {"info": given["info"], "summary": given["vms"], "tolerance": given["tolerance"], "failover": given["failover"]}
     watcher.snapshot = Snapshot(given, taken=time.monotonic() + 3600, error="", **parts)
-    page = html.unescape(re.sub("<[^>]*>", "", asyncio.run(watcher.pages.render("/", {}))))
+    page = html.unescape(re.sub("<[^>]*>", "", watcher.run(watcher.pages.render("/", {}))))
     views = {
         "status": "\n".join(status.status_lines(diagnosed)),
         "top": "\n".join(
