@@ -1,5 +1,5 @@
 # `promtool test rules` runs these cases. Each check lists all alerts that fire. The instances a, b and c are n1, n2 and n3.
-rule_files: [../../conf/prometheus/alerts.yml]
+rule_files: [../../../conf/prometheus/alerts.yml]
 evaluation_interval: 30s
 tests:
   - name: a node dies, and the two others report it
