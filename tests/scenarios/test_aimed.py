@@ -9,7 +9,7 @@ from corolistener.sim.runs.seeds import play_plan
 
 from .runs import passes_aimed, usual
 
-ALWAYS = usual(12)[10:]
+ALWAYS = usual(14)[10:]
 """The gate plays the first seed, whose runs have no outage of many minutes."""
 SEEDS = few(ALWAYS)
 FAILED_ONCE = {
