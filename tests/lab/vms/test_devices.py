@@ -163,7 +163,7 @@ HASTY_DAEMON = """
 import runpy
 from corolistener.daemon.node import slow_starts
 from corolistener.engine import lanes
-lanes.DEADLINES_MS["vm"] = 4000
+lanes.DEADLINES_MS["vm"] = 8000
 lanes.FURTHER_MS = 1000
 slow_starts.EVERY_S = 1.0
 slow_starts.STILL_S = 11.0

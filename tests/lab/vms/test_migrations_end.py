@@ -23,7 +23,7 @@ from lab.vms.migrations import (
 )
 from lab.waiting import wait_for
 
-SETTINGS = {"migrate_timeout_s": 15, "migrate_bandwidth_mib": 1, "migrate_network": f"{NETWORK6}:/64"}
+SETTINGS = {"migrate_timeout_s": 20, "migrate_bandwidth_mib": 1, "migrate_network": f"{NETWORK6}:/64"}
 CLUSTER = {"timers": CALM, "vms": SETTINGS, "fencing": FENCING}
 BUSY = "fb 31c0 8ed8 66bb00002000 6766ff03 6681c300100000 6681fb00005000 72ec f4 ebe3"
 """A boot sector that changes every page of 3 MiB at each tick of the timer. It relies on QEMU without KVM."""

@@ -136,15 +136,19 @@ def test_the_vm_keeps_its_definition_and_fails_over(made):
 
 
 def test_the_target_is_lost_before_its_daemon_has_seen_the_arrival(made):
-    _, n2, n3 = made.on
+    """The guest has run on a held node, so the VM waits for that node or for `--force` (safety rule 51)."""
+    n1, n2, n3 = made.on
     start_on_n2(made, "unseen")
     with half_way(n2, n3, VIRT_MANAGER, "unseen") as client:
         n3.pause_daemon()
         hurry(n2)
         assert client.wait(60) == 0
+    wait_for(lambda: "hold" in shown(n1, "unseen")["bound"], "the keeper has reported the arrival", every=0.2)
     n3.ip("rule add ipproto udp dport 5405 blackhole")
-    wait_for(lambda: not n3.on, "the target is fenced", 90)
-    assert_ends_on(made, "unseen", [n2], boots=2)
+    wait_for(lambda: noted(n1, "vm-owed", vm="unseen") and not n3.on, "the target is fenced", every=0.2)
+    assert not made.witness.running_on("unseen")
+    n1.cli("vm", "start", "unseen", "--force")
+    assert_ends_on(made, "unseen", [n1, n2], boots=2)
 
 
 def test_memory_does_not_travel_unencrypted(tmp_path):
