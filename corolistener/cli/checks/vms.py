@@ -11,7 +11,7 @@ from pathlib import Path
 from corolistener.cli.checks import auto_shutdown, fencing, gaps, hidden_setting, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_timeout_s
-from corolistener.cli.common import libvirt_defaults, migration_probe
+from corolistener.cli.common import hook_age, libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, describe_missing_libvirt, has_libvirt, hypervisor_kind_of
 from corolistener.host import kernel, systemd
@@ -160,7 +160,7 @@ def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"
         yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook, code=codes.HOOK)
         return
-    written = os.stat(hook).st_ctime
+    written = hook_age.installed_at(Path(hook), found.settings.paths.run)
     if older := [name for name, since in _libvirt_daemon_start_times(kind.daemon).items() if since < written]:
         text = f"{' and '.join(older)} started before this hook was written, and may not call it"
         yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", hook)

@@ -4,12 +4,13 @@ If VMmanager is installed, `install` also creates a symlink to this program at t
 """
 
 import argparse
+import os
 import shlex
 import sys
 from pathlib import Path
 
 import corolistener
-from corolistener.cli.common import libvirt_defaults, session
+from corolistener.cli.common import hook_age, libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager, vmmanager_link
 from corolistener.effects.vm.managed_list import NAME
@@ -111,7 +112,11 @@ def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     if found == wanted:
         print(f"{place} is already installed")
         return False
+    # libvirt ignores a file that is not executable.
+    former_installed_at = hook_age.installed_at(place, settings.paths.run) if os.access(place, os.X_OK) else None
     _write_hook_atomically(place, directory / ".corolistener.new", wanted)
+    if former_installed_at is not None:
+        hook_age.record_update(settings.paths.run, former_installed_at)
     print(f"wrote {place}")
     return found is None
 

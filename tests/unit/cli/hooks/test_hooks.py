@@ -5,12 +5,16 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 from support.broken_programs import FILTERS, break_programs, in_each_way
 
+from corolistener.cli.checks import vms
+from corolistener.cli.checks.findings import Found
+from corolistener.cli.common import session
 from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.hooks.hooks import MARK
 from corolistener.effects.vm.domain_xml import exclusively_written_disks
@@ -381,3 +385,23 @@ def test_the_list_is_written_whole(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(EffectError, match=re.escape(str(tmp_path / "file"))):
         write_managed_list(str(tmp_path / "file"), [])
+
+
+def test_check_asks_for_a_restart_of_libvirt_after_an_installation_but_not_after_an_update(
+    typed: Type, hook: Path, libvirt: Path, root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = session.load_settings(str(root / "corolistener.toml"))
+    Path(settings.paths.run).mkdir(exist_ok=True)
+    hook.write_text(f"#!/bin/sh\n{MARK}\n")
+    started_at = hook.stat().st_ctime + 0.001
+    monkeypatch.setattr(vms, "HOOKS", str(libvirt))
+    monkeypatch.setattr(vms, "_libvirt_daemon_start_times", lambda _: {"libvirtd": started_at})
+
+    def levels_after_install() -> list[str]:
+        time.sleep(0.05)  # the times of files are coarse
+        assert typed("hooks", "install", "--directory", str(libvirt)).status == 0
+        return [each.level for each in vms._check_libvirt_hook(Found(settings, None, None))]
+
+    assert levels_after_install() == []
+    hook.unlink()
+    assert levels_after_install() == ["warning"]
