@@ -19,6 +19,13 @@ RESTART_S = 5
 """The default of restart_ms. On a busy rack a restart can take longer, and the host is then really held."""
 
 
+class IdleGuestRecipe(SmallRecipe):
+    """On virtio, the guest takes half of its host's only core, and an upgrade there takes two minutes."""
+
+    def command(self, beginning):
+        return super().command(beginning).replace("bus=virtio", "bus=ide")
+
+
 def last_restart_s(node):
     lines = node.sh("journalctl -o short-unix -u corolistener | grep -E ']: (stopped|corosync-connected) ' | tail -n 2")
     stopped, connected = (float(line.split()[0]) for line in lines.splitlines())
@@ -75,7 +82,7 @@ def break_both_hosts_and_roll_back(rack):
 
 def test_a_mixed_pair_fails_over_and_the_way_back_stays_open(package, package_of):
     former = package_of(oldest_member())
-    with SmallRecipe(former, nas=Ganesha) as rack:
+    with IdleGuestRecipe(former, nas=Ganesha) as rack:
         offer(rack, package)
         shutil.copy(former, rack.lab.directory / "former.deb")
         rack.found()
