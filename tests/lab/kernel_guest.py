@@ -39,8 +39,11 @@ busybox modprobe -a virtio_pci 9pnet_virtio 9p {drivers}
 busybox mount -t 9p -o ro,trans=virtio,version=9p2000.L,msize=131072,cache=loose host /host
 for each in dev proc sys; do busybox mount --bind /$each /host/$each; done
 busybox mount -t tmpfs tmpfs /host/run
+PYTHONHASHSEED=0 busybox chroot /host {python} -S -c '{seed}'
 {then}
 """
+SEED = 'import fcntl; fcntl.ioctl(open("/dev/urandom"), 0x40045201, (256).to_bytes(4, "little"))'
+"""RNDADDTOENTCNT. A clock that counts instructions has no jitter, so the first read of /dev/urandom would spin for minutes."""
 RUN = """busybox chroot /host {command} </dev/null
 echo "guest: exit $?"
 busybox poweroff -f
@@ -116,7 +119,7 @@ def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "", b
         if intel:
             load = "busybox modprobe -a lpc_ich iTCO_wdt"
             hardware = ("-machine", "q35", "-global", "ICH9-LPC.noreboot=off")
-        initramfs(directory, INIT.format(dog=load, then=then, drivers=drivers))
+        initramfs(directory, INIT.format(dog=load, then=then, drivers=drivers, python=sys.executable, seed=SEED))
         console = directory / "console"
         ours, its = socket.socketpair()
         with ours, _process([*arguments(directory, its.fileno(), memory), *hardware], its):

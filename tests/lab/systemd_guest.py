@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -23,12 +24,13 @@ OWN = " ".join(
 )
 """The units of systemd itself that exist in the guest."""
 
-# Its own root file system in memory, with this machine's /usr and the checkout.
+# Its own root file system in memory, with this machine's /usr, its Python and the checkout.
 ROOT = """
 busybox mkdir /new; busybox mount -t tmpfs tmpfs /new; cd /new
-busybox mkdir -p dev proc sys run tmp var .{units} usr .{checkout}
+busybox mkdir -p dev proc sys run tmp var .{units} usr .{checkout} .{python}
 for each in bin sbin lib lib64; do busybox ln -s usr/$each $each; done
 busybox mount --bind /host/usr usr
+busybox mount --bind /host{python} .{python}
 busybox mount --bind /host{checkout} .{checkout}
 busybox mount -t tmpfs tmpfs run
 for each in dev proc sys; do busybox mount --move /$each $each; done
@@ -65,4 +67,5 @@ def boot(units: Mapping[str, str], files: Mapping[str, str]) -> guest.Told:
     written = {f"{UNITS}/{name}": text for name, text in units.items()} | dict(files)
     lines = [f"cat >{shlex.quote(path.lstrip('/'))} <<'END'\n{text}\nEND" for path, text in written.items()]
     places = {"checkout": shlex.quote(str(CHECKOUT)), "units": UNITS, "systemd": SYSTEMD, "own": OWN}
+    places["python"] = shlex.quote(sys.base_prefix)
     return guest.boot(ROOT.format(files="\n".join(lines), **places), memory="512M", drivers="button evdev")
