@@ -53,7 +53,7 @@ def test_a_failing_check_never_stands_beside_all_is_well(machine_can):
 
 
 def test_the_daemon_finds_a_disk_that_no_node_could_open(machine_can):
-    with vms(timers=CALM, fencing=PATIENT, cluster={"self_check_s": 5}) as made:
+    with vms(timers=CALM, fencing=PATIENT, cluster={"self_check_s": 15}) as made:
         n1, n2, n3 = made.cluster.nodes
 
         def is_failover_promised():

@@ -75,17 +75,18 @@ def test_all_nodes_have_the_same_volumes_whichever_program_is_lost_at_whichever_
         for program in programs.values() if end else ():
             program.reports(end, name)
         await_listeners(cluster, sorted(programs))
-        if end != "created":
-            assert not any(name in program.names("created") for program in programs.values())
-            programs[min(programs)].create(name)  # no lock is left
+        assert end == "created" or not any(name in program.names("created") for program in programs.values())
+        survivor = programs[min(programs)]
         volumes.add(name)
-        for program in programs.values():
-            program.reports("created", name)
         if not node.on:
             node.power_on()
             node.start_corosync()
             node.start_daemon()
         programs[lost] = Program(node, volumes)
+        if end != "created":
+            programs[lost].reports("listening")
+            await_listeners(cluster, [1, 2, 3])
+            survivor.create(name)  # no lock is left
         wait_for(lambda: all(each.names("created") == volumes for each in programs.values()), "all have all volumes", 90)
 
 

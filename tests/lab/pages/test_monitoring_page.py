@@ -10,7 +10,7 @@ from lab.typist import Typist
 
 pytestmark = pytest.mark.long
 OMITTED = {
-    "top": ["bring it back", "consequences not all VMs can fail over"],
+    "top": ["bring it back; see `corolistener why node n2`", "consequences not all VMs can fail over"],
     "Find out what is wrong": [
         "- this half does not get the vote: this node cannot use the heartbeat disk: ... [arbiter-refused]",
         "- n1 cannot use the heartbeat disk [heartbeat-disk-lost]",
@@ -43,6 +43,7 @@ def test_mail_a_failover_and_a_dead_switch(machine_can):
         n2.power_on(start=True)
         whole(made)
 
+        typist.type("corolistener settings set notify.delay_s=15")
         made.cluster.disk.set(Manner.HANGS, n1, n2)
         n1.cut()
         typist.repeat(first("Find out what is wrong"), limit_s=90)
