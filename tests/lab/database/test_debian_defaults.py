@@ -106,6 +106,7 @@ def test_a_restarted_standby_is_awaited_and_not_believed_before_it_has_read_its_
 
 
 def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(pair: tuple[Node, Node]) -> None:
+    """n2 restarts while its former upstream answers. The WAL of n1 must not overwrite the 500 commits."""
     n1, n2 = pair
     hook(n1, "demote")
     hook(n2, "promote", succession=succession(n2, term=10))
@@ -258,6 +259,7 @@ def test_a_copy_and_a_rewind_keep_the_lost_commits_and_leave_tablespace_mount_an
     assert rows_kept(n1, path) == "5"
     has(n1, 1)
 
+    n1.run(["rmdir", "/var/lib/postgresql/fast/lost+found"])  # pg_rewind cannot read it on the source
     diverge(n2, n1, 2)
     said = hook(n2, "follow", primary=n1.address)
     assert "pg_rewind has removed" in said
