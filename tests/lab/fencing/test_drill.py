@@ -70,11 +70,16 @@ def test_an_agent_that_switches_nothing_off_or_the_wrong_node_fails():
         assert done.returncode == 1
         assert RESULT.findall(done.stdout) == [("agent", "FAILED")]
         assert "drill-failed" in codes(n1)
+        made.start("web", n3)
+        made.power.manner.clear()
+        n3.power_off()
+        wait_for(lambda: status(n1)["verdict"]["state"] == "needs-operator", "no proof will come")
         assert "has failed its drill" in n1.cli("fence", "n3", check=False).stderr
         assert made.power.count("off", 3) == 1
-        made.power.manner.clear()
         assert drill(n2, "n3", "--clear").returncode == 0
-        wait_for(lambda: not codes(n1) & {"drill-failed", "maintenance"}, "the agent is trusted again")
+        made.runs_on("web", n1, n2)
+        made.power.switch_on(n3)
+        wait_for(lambda: made.capable(n3) and not codes(n3) & {"drill-failed", "maintenance", "node-absent"}, "n3 is back")
 
         drill(n3, "n2", "--yes")
         wait_for(lambda: not n3.on, "the wrong machine is off")

@@ -14,6 +14,7 @@ from lab.machine import CHECKOUT
 from lab.node import Node, daemon_argv
 from lab.run_with_dog import POISON
 from lab.stories import everything, noted, nothing, status
+from lab.texts import CLOUD_IP
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -113,7 +114,8 @@ def test_vms_outlive_a_bad_update_a_stalled_daemon_dying_keepers_and_broken_core
         wait_for(lambda: everything(n1), "the master serves")
         n1.run(["mount", "-t", "tmpfs", "empty", str(CHECKOUT / "corolistener")])  # in this node's mount namespace
         lose_daemons(n1)
-        wait_for(lambda: everything(n2) and nothing(n1), "service and cloud IP have moved")
+        wait_for(lambda: everything(n2) and not n1.holds(CLOUD_IP), "the cloud IP has moved")
+        assert not n1.service_running()  # its lock files stay until `let-go` can be run
         n1.run(["umount", str(CHECKOUT / "corolistener")])
 
         n3.pause_daemon()
