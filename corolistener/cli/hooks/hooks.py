@@ -103,22 +103,22 @@ def remove_libvirt_hook(uri: str | None) -> None:
 def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
 
-    Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
-    startup.
+    Return True if no executable hook existed before. libvirt must then be restarted, because libvirt looks for hooks
+    only at startup.
     """
     wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
     found = _read_installed_hook(place)
     require_installable(settings.vms.uri, directory)
-    if found == wanted:
+    is_executable = os.access(place, os.X_OK)  # libvirt ignores any other file
+    if found == wanted and is_executable:
         print(f"{place} is already installed")
         return False
-    # libvirt ignores a file that is not executable.
-    former_installed_at = hook_age.installed_at(place, settings.paths.run) if os.access(place, os.X_OK) else None
+    former_installed_at = hook_age.installed_at(place, settings.paths.run) if is_executable else None
     _write_hook_atomically(place, directory / ".corolistener.new", wanted)
     if former_installed_at is not None:
         hook_age.record_update(settings.paths.run, former_installed_at)
     print(f"wrote {place}")
-    return found is None
+    return not is_executable
 
 
 def render_libvirt_hook(settings: Settings) -> str:
