@@ -119,12 +119,25 @@ ONLY_IN_THE_GATE = "[ $scope = whole ] || "
     [
         {"b": "assert False"},
         {"a": "pytest.skip('no lab here: needs root')"},
+        {"a": "pytest.skip('no browser')", "FORCE_COLOR": "1"},
+        {"PYTEST_ADDOPTS": "-k test_a"},
+        {"HOSTS": "touch new.txt", "RACK": "rm new.txt"},
         {"VERSIONS": "false"},
         {"VERSIONS": "kill -KILL $$"},
         {"VERSIONS": 'ln -s /dev/null "$dir/versions.verdict"; false'},
         {"LINT": ONLY_IN_THE_GATE + "false"},
     ],
-    ids=["a failure", "a skip", "the last part", "a kill", "a full disk", "the new version"],
+    ids=[
+        "a failure",
+        "a skip",
+        "in colour",
+        "a choice",
+        "an undone edit",
+        "the last part",
+        "a kill",
+        "a full disk",
+        "the new version",
+    ],
 )
 def test_tests_that_do_not_pass_release_nothing(repository, variables):
     assert "has not passed" in refused(repository, **variables)
