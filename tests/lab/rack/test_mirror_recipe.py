@@ -213,3 +213,10 @@ def test_a_power_loss(story):
     rack.reinstall(story.peer)
     rack.join(story.peer, token)
     story.end(["db"], [story.peer])
+
+
+def test_a_disk_moves_to_a_share_and_back(story):
+    """This test comes last, because the share stays."""
+    story.rack.add_share("vers=4.1")
+    play(story, *page("Move a disk to a share, and back"))
+    story.end(["web", "web"])
