@@ -78,7 +78,11 @@ PURE = {
 """The other tests of `scripts/test`. They need only `scripts/setup tools`. Of the stories, it plays each folder's shortest."""
 SLOW_STORIES = set((TESTS / "scenarios/slow-stories").read_text().split())
 """These simulate minutes, and are `long`."""
-ON_DEBIAN_13 = ("lab/install/test_readme.py",)
+ON_DEBIAN_13 = (
+    "lab/install/test_readme.py",
+    "lab/install/test_everyday.py::test_the_whole_day",
+    "lab/install/test_package.py::test_a_webhook_may_have_a_plain_private_authority",
+)
 
 
 def _named(stories: dict[str, list[str]]) -> set[tuple[str, str]]:

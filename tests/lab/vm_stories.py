@@ -49,7 +49,7 @@ def cared_for(nodes: Iterable[Node], *names: str) -> None:
 def _committed(seen: dict[str, Any]) -> bool:
     """Return whether a status shows a committed ledger. The first release calls the key `stable`."""
     ledger = seen.get("ledger", {})
-    return bool(ledger.get("committed", ledger.get("stable")))
+    return bool(ledger.get("committed") or ledger.get("stable"))
 
 
 def _knows(node: Node, name: str) -> bool:

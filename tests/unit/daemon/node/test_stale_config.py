@@ -1,4 +1,4 @@
-"""lab/install/test_stale_node.py has the real fetch."""
+"""lab/install/test_install.py has the real fetch."""
 
 import asyncio
 from types import SimpleNamespace
