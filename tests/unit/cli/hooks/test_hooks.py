@@ -336,6 +336,7 @@ def test_one_of_another_version_is_replaced(typed: Type, libvirt: Path) -> None:
     place = libvirt / "qemu.d/corolistener"
     place.parent.mkdir(parents=True)
     place.write_text(f"#!/bin/sh\n{MARK}, and so on\nexit 1\n")
+    place.chmod(0o755)
     words = ("--directory", str(libvirt))
     got = typed("hooks", "status", *words)
     assert (got.status, "outdated" in got.out) == (1, True)
