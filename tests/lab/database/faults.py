@@ -1,6 +1,6 @@
 """A client writes through the cloud IP while seeded faults hit nodes, servers and links. The replication is synchronous.
 
-cd tests; ../.venv/bin/python -m lab.database.faults --seed 7    # about 30 s for each fault
+scripts/break-database --seed 7    # about 30 s for each fault
 """
 
 import argparse
@@ -178,7 +178,7 @@ def _play_on(cluster: Cluster, names: Sequence[str], dice: Random) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser = argparse.ArgumentParser("scripts/break-database", description=__doc__.splitlines()[0])
     parser.add_argument("--seed", type=int, default=Random().randrange(10**9), help="default: a fresh one")
     parser.add_argument("--rounds", type=int, default=2, help="how often each kind of fault is played")
     options = parser.parse_args()

@@ -1,7 +1,7 @@
 """The commands of the guide that need a real host but no preparation, on the README's cluster."""
 
 from project.guide import pages
-from project.guide.situations import ON_BOTH_RACKS
+from project.guide.situations import ON_THE_RACK
 
 from lab.rack.nfs_story import Before
 from lab.typist import Typist
@@ -11,7 +11,7 @@ NEW_NAS = "^storage: n.# systemctl "
 
 
 def lines() -> list[str]:
-    found = [each.line for each in pages.commands() if any(map(each.matches, ON_BOTH_RACKS)) and not each.matches(NEW_NAS)]
+    found = [each.line for each in pages.commands() if any(map(each.matches, ON_THE_RACK)) and not each.matches(NEW_NAS)]
     return list(dict.fromkeys(found))
 
 

@@ -9,7 +9,7 @@ from lab.views.troubles import TROUBLES
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="python -m lab.views", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/views", description=__doc__)
     parser.add_argument("troubles", nargs="*", choices=TROUBLES, metavar="TROUBLE", help="default: all of %(choices)s")
     options = parser.parse_args()
     if why := cannot():

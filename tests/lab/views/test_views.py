@@ -1,4 +1,4 @@
-"""In these everyday troubles, no view contradicts another view or the machines. `python -m lab.views` plays all."""
+"""In these everyday troubles, no view contradicts another view or the machines. `scripts/views` plays all."""
 
 from collections.abc import Iterator
 

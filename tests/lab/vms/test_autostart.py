@@ -1,4 +1,4 @@
-"""libvirt fails to start pools and a network at boot. rack/test_late_pool.py has a `netfs` pool on real NFS."""
+"""libvirt fails to start pools and a network at boot."""
 
 import sys
 

@@ -104,23 +104,24 @@ SITUATIONS = {
     "web +n1|--lose n1|--nodes n1|vm uri": Situation(home="n1"),
 }
 
-ON_BOTH_RACKS = (
+ON_THE_RACK = (
     r"# corolistener check( \| grep \w+)?$",
     r"# corolistener (init|init --softdog)$",
     "# corolistener settings set (vms.shutdown|fencing.watchdog_module=softdog)",
     "# (journalctl|corolistener events --(details|code vm-start-refused)) ",
     "# systemctl (stop|enable) (?!after-ups|corosync corolistener|corolistener (corosync|&& umount))",
 )
-"""These need a real host, but no preparation. tests/lab/rack/test_guide.py types them on both clusters."""
+"""These need a real host, but no preparation. tests/lab/rack/test_guide.py types them on the pair with NFS."""
 
 ON_REAL_MACHINES = {
-    **dict.fromkeys(ON_BOTH_RACKS, "lab/rack/test_guide.py"),
+    **dict.fromkeys(ON_THE_RACK, "lab/rack/test_guide.py"),
     "# corolistener vm dismiss ": "lab/vms/test_one_list.py",
     "^tutorial: ": "lab/scripts/test_scripts.py",
     "^backups: n1# (install|echo|backup-vms|ls|cp|virt-xml web|tar) ": "lab/install/test_manual_vms.py",
     "^vms: n1# (virsh (blockcopy|attach-device)|virt-xml web --edit (target|--network))": "lab/install/test_manual_vms.py",
-    "^backups: .*# (vir|corolistener mirror create)": "lab/rack/test_backups.py",
-    r"^backups: .*# corolistener mirror grow db2": "lab/rack/test_backups.py",
+    "^backups: .*# vir": "lab/rack/test_backups.py",
+    "^backups: .*# corolistener mirror create": "lab/rack/test_snapshots.py",
+    r"^backups: .*# corolistener mirror grow db2": "lab/rack/test_snapshots.py",
     r"^backups: .*# (for each in|corolistener (status|mirror list|mirror grow web))": "lab/rack/test_snapshots.py",
     r"^placement: n1# corolistener (plan --any|vm (stop|start) test|settings set vms.tol)": "lab/pages/test_capacity_page.py",
     r"^placement: n1# corolistener (plan|why|vm (set web|list|show)|balance|settings)": "lab/pages/test_placement_page.py",

@@ -1,4 +1,4 @@
-"""The heartbeat as a file. A local directory stands in for the share; tests/lab/rack/test_heartbeat.py has a real NFS."""
+"""The heartbeat as a file. A local directory stands in for the share; tests/lab/rack/test_locks.py has a real NFS."""
 
 import asyncio
 import os
