@@ -115,6 +115,9 @@ def _launch_server(data: Directory, within_s: int) -> str:
     """Start the processes. Returns what the starting program said if it failed."""
     _terminate_processes(data)  # the children of a killed server would block the shared memory
     if not os.path.exists(data.path_inside("standby.signal")):
+        # A former primary must stream only when `follow` has compared the histories. A later promotion may have got the same
+        # timeline number, and its WAL would overwrite the commits that only this server has.
+        data.update_auto_conf(primary_conninfo="")
         data.write_atomically(data.path_inside("standby.signal"))
     with suppress(FileNotFoundError):
         os.unlink(data.path_inside("promote"))  # a request that the last server has left

@@ -176,9 +176,6 @@ def _promote_local_server(data: Directory, local: Link, me: Server, known: Succe
             if not each.position and each.state != databases.ABSENT:
                 log_line(f"the server at {each.address} is not compared: it is {each.state}")
         timelines.tag_next_promotion(data, me.history[-1].timeline, promotion.next_term(me, known))
-        # After its next start, this server must stream only when `follow` has compared the histories. A later promotion
-        # may get the same timeline number, and its WAL would overwrite the commits that only this server has.
-        data.update_auto_conf(primary_conninfo="")
         data.write_marker("promoting")
         try:
             local.execute("select pg_promote(false)")  # its own wait polls only every 100 ms
