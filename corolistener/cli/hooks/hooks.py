@@ -116,7 +116,7 @@ def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     former_installed_at = hook_age.installed_at(place, settings.paths.run) if is_executable else None
     _write_hook_atomically(place, directory / ".corolistener.new", wanted)
     if former_installed_at is not None:
-        hook_age.record_update(settings.paths.run, former_installed_at)
+        hook_age.record_update(place, settings.paths.run, former_installed_at)
     print(f"wrote {place}")
     return not is_executable
 
