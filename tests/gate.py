@@ -77,7 +77,7 @@ PURE = {
 }
 """The other tests of `scripts/test`. They need only `scripts/setup tools`. Of the stories, it plays each folder's shortest."""
 SLOW_STORIES = set((TESTS / "scenarios/slow-stories").read_text().split())
-"""These simulate minutes, and are `long`."""
+"""These compute for more than a second, and are `long`."""
 ON_DEBIAN_13 = (
     "lab/install/test_readme.py",
     "lab/install/test_everyday.py::test_the_whole_day",

@@ -98,6 +98,7 @@ def test_a_later_failure_takes_a_pass_back(repository):
     assert "rack" in parts("passed", repository.run("scripts/test", "all"))
 
 
+@pytest.mark.long
 def test_without_real_nodes_the_demo_is_simulated_and_says_so():
     contained = ["setpriv", "--inh-caps=-all", "--bounding-set=-sys_admin"] if os.geteuid() == 0 else []
     said = subprocess.check_output([*contained, TOP / "scripts/demo"], text=True, timeout=600)

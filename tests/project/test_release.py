@@ -24,6 +24,7 @@ def refused(repository, version="0.2.0", **variables):
     return said
 
 
+@pytest.mark.long
 def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     status, said = repository.release("0.2.0")
     assert status == 0, said
@@ -41,6 +42,7 @@ def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     assert "write what has changed under `## Unreleased` first" in refused(repository, "0.3.0")
 
 
+@pytest.mark.long
 def test_the_versions_of_a_history_rise_for_pip_and_dpkg(repository):
     for _ in range(10):
         repository.git("commit", "--allow-empty", "-m", "more work")
@@ -69,6 +71,7 @@ def test_debians_changelog_has_the_version_of_the_source():
     assert (TOP / "debian/changelog").read_text().startswith(f"corolistener ({version}) ")
 
 
+@pytest.mark.long
 def test_the_figures_from_before_the_last_release_are_named(repository):
     before = repository.git("rev-parse", "--short=8", "HEAD")
     assert repository.release("0.2.0")[0] == 0
@@ -143,11 +146,13 @@ def test_tests_that_do_not_pass_release_nothing(repository, variables):
     assert "has not passed" in refused(repository, **variables)
 
 
+@pytest.mark.long
 def test_a_part_that_has_passed_on_the_commit_is_not_repeated(repository):
     assert repository.run("scripts/test", "rack").returncode == 0
     assert repository.release("0.2.0", RACK="false")[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("when", [{"RACK": "echo mine >>.gitignore"}, {"LINT": ONLY_IN_THE_GATE + "echo mine >>.gitignore"}])
 def test_an_edit_during_the_tests_is_kept_and_not_released(repository, when):
     commit = repository.state()[0]

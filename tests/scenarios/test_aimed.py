@@ -36,25 +36,30 @@ def test_always(aim: str, seed: int) -> None:
     passes_aimed(aim, seed, copies=seed != ALWAYS[0])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few([5000000044, 5000000017, 1058, 1177, 1193, 8123456132]))
 def test_failed_once_with_mirrors(seed: int) -> None:
     passes_aimed("mirror", seed, copies=False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few([157, 53, 96, 5000000124]))
 def test_failed_once_with_virsh(seed: int) -> None:
     passes_aimed("virsh", seed)
 
 
+@pytest.mark.long
 def test_a_repeated_report_is_news_if_it_shows_that_an_arrival_has_run():
     passes_aimed("migration", 5000000012, copies=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", few(FAILED_ONCE))
 def test_failed_once(name: str) -> None:
     passes_aimed(*FAILED_ONCE[name], copies=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("aim", few(aimed.AIMS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
     plan, teller = aimed.draw(aim, ALWAYS[0]), script.Teller()

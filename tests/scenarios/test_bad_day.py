@@ -97,6 +97,7 @@ NO_FAILOVER = [("two_node", "watchdogs")]
 LOCK_TIMER = list(product(("three", "device"), ["watchdogs"]))
 
 
+@pytest.mark.long
 @clusters()
 def test_the_switch_is_away_for_five_minutes(kind, means):
     site = Site(kind, means, "" if (kind, means) in LOCK_TIMER else "locks")
@@ -105,6 +106,7 @@ def test_the_switch_is_away_for_five_minutes(kind, means):
     assert len(site.serving()) == 1
 
 
+@pytest.mark.long
 @clusters()
 def test_ring_and_storage_are_away_together(kind, means):
     timeout_proves = means != "agents" and kind != "two_node"
@@ -113,6 +115,7 @@ def test_ring_and_storage_are_away_together(kind, means):
     assert (site.reset(), site.kept()) == (set(), set(site.nodes))
 
 
+@pytest.mark.long
 def test_a_host_shuts_down_before_it_has_noticed_that_the_storage_is_back():
     site = Site("three", "agents")
     site.play(*(f"fault port-down n{node} storage" for node in site.nodes), "advance 20s")
@@ -185,6 +188,7 @@ def test_one_host_reboots_while_another_is_down(kind, means):
     assert not site.paused(1)
 
 
+@pytest.mark.long
 @clusters()
 @pytest.mark.parametrize("late", ["survivor", "other"])
 def test_a_node_boots_with_a_port_that_forwards_late(kind, means, late):

@@ -71,6 +71,7 @@ settle-for-good
 """
 
 
+@pytest.mark.long
 def test_state_that_has_just_arrived_survives_a_cut_and_a_boot(monkeypatch):
     script.play_and_format_story(script.parse(CUT_AT_THE_ARRIVAL))
     monkeypatch.setattr(receipts, "store_for_arrived_vms", lambda s: None)
@@ -88,6 +89,7 @@ def test_a_planned_move_is_taken_back_if_the_last_state_cannot_be_copied():
     assert "runs on n2 generation=2" in played("hang n1 copies; order n1 move a n1 cold; advance 40s", PAIR)
 
 
+@pytest.mark.long
 def test_a_guest_that_writes_in_a_loop_is_tied_until_it_calms_down():
     told = played(
         "advance 90s; order n1 move a n1 cold; works n2 tpm-loop; advance 70s; kill n2; advance 40s", before="hang n2 tpm-loop"
@@ -96,6 +98,7 @@ def test_a_guest_that_writes_in_a_loop_is_tied_until_it_calms_down():
     assert "runs on n1" in told
 
 
+@pytest.mark.long
 def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
     steps = "hang n1 copies; vm suspend a on n2; advance 2s; kill n2; advance 60s"
     assert "runs on n1" in played(steps, PAIR)

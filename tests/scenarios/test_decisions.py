@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from pathlib import Path
 
+import pytest
 from searches.decisions import play, text, values
 
 from corolistener.core.protocol.actions import StopService
@@ -44,6 +45,7 @@ def test_another_timing_is_another_hash() -> None:
     assert play(replace(plan, ends=plan.ends + 1), {}).hash != play(plan, {}).hash
 
 
+@pytest.mark.long
 def test_the_script_tells_which_seeds_differ(tmp_path: Path) -> None:
     file = tmp_path / "before"
 

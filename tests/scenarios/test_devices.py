@@ -3,6 +3,8 @@
 import re
 from dataclasses import replace
 
+import pytest
+
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.protocol.events import StoragesChanged
 from corolistener.ids import NodeId, VmName
@@ -44,6 +46,7 @@ def test_a_failure_that_is_only_shown_does_not_keep_the_vm_from_starting_there()
     assert re.search(r"^a: placed on n3 .*; runs on n3", seen, re.MULTILINE)
 
 
+@pytest.mark.long
 def test_the_vm_stays_while_no_other_node_reaches_its_storage() -> None:
     seen = played(failing(STALE), "fault storage-fails n1", "fault storage-fails n2", "advance 100s", "show vms")
     assert "a: placed on n3 generation=1; runs on n3" in seen

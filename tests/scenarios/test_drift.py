@@ -63,6 +63,7 @@ def fail_the_comparisons(site):
     site.world.holds.survey = lambda node, before: replace(before, unknown=before.unknown or node not in site.world.daemons)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "story",
     few(

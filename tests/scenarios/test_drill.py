@@ -57,6 +57,7 @@ def drilled(request):
     return Drilled(request.param)
 
 
+@pytest.mark.long
 def test_an_empty_node_is_reset_and_proven_and_its_next_boot_does_not_obey(drilled):
     drilled.drain()
     drilled.teller.vm_world.to_fence.add(2)  # an operator wants its reset
@@ -72,6 +73,7 @@ def test_an_empty_node_is_reset_and_proven_and_its_next_boot_does_not_obey(drill
     assert not drilled.ledger().maintenance
 
 
+@pytest.mark.long
 def test_a_node_with_a_vm_does_not_obey_and_an_operators_maintenance_stays(drilled):
     drilled.play("order n1 maintenance n2", "advance 2s")
     drilled.order(DrillStep.STARVE, 20)
@@ -81,6 +83,7 @@ def test_a_node_with_a_vm_does_not_obey_and_an_operators_maintenance_stays(drill
     assert 2 in drilled.ledger().maintenance
 
 
+@pytest.mark.long
 def test_the_order_of_a_dead_command_lapses(drilled):
     drilled.drain()
     drilled.order(DrillStep.STARVE, 5)
@@ -89,6 +92,7 @@ def test_the_order_of_a_dead_command_lapses(drilled):
     assert (drilled.prospect()["boot"], drilled.ledger().maintenance) == (drilled.boot, {})
 
 
+@pytest.mark.long
 def test_the_node_feeds_again_if_another_one_is_lost():
     drilled = Drilled("three")
     drilled.drain()

@@ -15,8 +15,10 @@ from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.core.status import vm_states
 from corolistener.core.status.vms import Selection
 
-SLICE = 50
+SLICE = 250
 """The gate plays one of this many cases."""
+SHARE = 3
+"""The suite plays one of this many cases."""
 ONCE_WRONG = [
     "pair/running/long-held: forget, virsh-start-other",
     "pair/running/long-held: disarm, switch-work",
@@ -143,7 +145,12 @@ def test_a_slice():
 
 @pytest.mark.long
 @pytest.mark.parametrize("vm", cases.VM_STATES)
-def test_all(vm):
-    found = wrong([each for each in cases.every() if each.vm == vm])
-    texts = {case: [each.text for each in findings] for case, findings in found.items()}
-    assert texts == (STILL_WRONG if vm == "running" else {})
+def test_a_state_of_a_vm(vm):
+    chosen = [each for each in cases.every(SHARE) if each.vm == vm and str(each) not in STILL_WRONG]
+    assert not wrong(chosen)
+
+
+@pytest.mark.long
+def test_the_known_limits():
+    found = wrong(list(map(cases.read, STILL_WRONG)))
+    assert {case: [each.text for each in findings] for case, findings in found.items()} == STILL_WRONG

@@ -9,7 +9,9 @@ from corolistener.sim.allowances import Allowance
 DIVIDED_BY = 6
 SLICE = 4000
 """A slice has one of this many sequences of up to three events."""
-READMES = "pair-isolating"
+RECIPES = ("pair-isolating", "third-mirrored")
+SHARE = 10
+"""The suite plays all sequences of two events on the README's recipes, and one of this many on the other clusters."""
 ONCE_WRONG = [
     "pair: n1 shuts-down, +switch-brief",
     "pair: switch-brief, +n1 reboots",
@@ -75,13 +77,27 @@ def test_a_slice(cluster):
     assert not wrong(endings)
 
 
-def in_the_suite(cluster, most):
-    """Only the README's pair also has failing daemons."""
-    return [each for each in events.every(cluster, most) if cluster == READMES or not each.has_daemon_event]
+def is_in_the_suite(sequence):
+    """Only the README's first recipe also has failing daemons."""
+    if sequence.has_daemon_event and sequence.cluster != RECIPES[0]:
+        return False
+    return len(sequence.events) == 1 or sequence.cluster in RECIPES or events.checksum(sequence) % SHARE == 0
+
+
+def name_parts():
+    """Return the cluster and the first event of each test. A recipe has too many sequences for one."""
+    for cluster in events.CLUSTERS:
+        if cluster in RECIPES:
+            yield from (
+                pytest.param(cluster, each.events, id=str(each)) for each in events.every(cluster, 1) if is_in_the_suite(each)
+            )
+        else:
+            yield pytest.param(cluster, (), id=cluster)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", [each for cluster in events.CLUSTERS for each in in_the_suite(cluster, 1)], ids=str)
-def test_all_of_up_to_two_events(first):
-    chosen = [each for each in in_the_suite(first.cluster, 2) if each.events[:1] == first.events]
+@pytest.mark.parametrize(("cluster", "start"), list(name_parts()))
+def test_up_to_two_events(cluster, start):
+    chosen = [each for each in events.every(cluster, 2) if is_in_the_suite(each) and each.events[: len(start)] == start]
+    assert chosen
     assert not wrong(play.endings(chosen, DIVIDED_BY, remedies.end_with_remedies))

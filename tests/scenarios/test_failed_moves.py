@@ -47,6 +47,7 @@ def no_snapshots(monkeypatch):
     monkeypatch.setattr(Belongings, "_simulate_guest_activity", work)
 
 
+@pytest.mark.long
 def test_a_tied_vm_waits_for_its_dead_source(no_snapshots):
     told = played(f"{TIED_HALF_WAY}; show vms; kill n2; advance 60s; show vms; power n2; advance 60s", PAIR, CLOSED)
     assert "suspended on n1" in told
@@ -77,6 +78,7 @@ def test_a_tied_vm_that_crashes_before_the_resume_boots_with_its_tpm(no_snapshot
     assert f"runs on {node} generation=2" in played(f"{UNWATCHED}; vm crash a on n1; sigcont n1; advance 30s", PAIR, before)
 
 
+@pytest.mark.long
 def test_a_tied_vm_waits_for_a_dead_target_that_has_its_only_tpm(no_snapshots):
     told = played(f"{ARRIVED}; kill n1; advance 60s; show vms; works n1 vm-resume; power n1; advance 60s", PAIR, DELETES)
     assert "a: placed on n1 generation=2; no instance" in told
@@ -96,6 +98,7 @@ def test_a_definition_that_stays_on_the_source_does_not_bring_older_state_back(n
     assert "runs on n1 generation=2" in told
 
 
+@pytest.mark.long
 def test_the_log_names_the_way_out_if_the_target_keeps_an_abandoned_instance(no_snapshots):
     steps = f"{TIED_HALF_WAY}; hang n1 vm-stop-fails; kill n2; power n2; advance 60s; vm destroy a on n1; advance 30s"
     told = played(steps, PAIR, CLOSED)
@@ -130,6 +133,7 @@ def test_a_slow_resume_keeps_the_memory_although_the_source_has_left():
     assert "runs on n1 generation=1" in played(f"{SOURCE_LEFT}; works n1 vm-resume; advance 10s")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("events", few(["settle", "fault events-late n1"]))
 def test_a_resume_that_outlasts_the_move_keeps_its_state(events):
     """The master restarts the VM. The guest still runs for a moment, and writes its TPM."""

@@ -26,6 +26,7 @@ def test_the_guest_boots() -> None:
     assert teller.vm_world.executions.now["a"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("why", ["user", "full", "absent", "libvirtd"])
 def test_a_guest_that_can_recover_keeps_its_memory(why: str) -> None:
     if why == "user":

@@ -116,6 +116,7 @@ def test_a_held_node_is_lost_and_fails_over_as_fast_as_a_dead_node_without_holds
     assert site.interrupted() == {"v2"}
 
 
+@pytest.mark.long
 def test_a_core_that_breaks_on_its_stored_ledger_suspends_nothing(monkeypatch):
     site = Site()
 
@@ -128,6 +129,7 @@ def test_a_core_that_breaks_on_its_stored_ledger_suspends_nothing(monkeypatch):
     site.assert_unharmed()
 
 
+@pytest.mark.long
 def test_a_master_that_keeps_breaking_holds_up_no_failover():
     site = Site("nodes 5 no-cloud")
     site.play("kill n5", *["advance 12s", "fault poisoned n1 one"] * 3)
@@ -135,6 +137,7 @@ def test_a_master_that_keeps_breaking_holds_up_no_failover():
     assert site.interrupted() == {"v5"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("after", few(["4s", "20s"]))
 def test_the_last_working_daemon_is_stopped_for_the_repair(after):
     site = Site()
@@ -180,6 +183,7 @@ def test_the_only_node_that_a_recovery_has_left_does_not_hold():
     assert not site.runs_on("v2")
 
 
+@pytest.mark.long
 def test_a_hold_outlasts_the_death_of_another_host():
     site = Site("nodes 5 no-cloud")
     site.play("daemon-kill n2", "advance 10s", "kill n1")
@@ -262,6 +266,7 @@ def test_fence_is_refused_if_nothing_would_reset_the_node():
     assert 2 in site.world.totem.nodes
 
 
+@pytest.mark.long
 def test_a_vm_that_waits_on_the_target_of_its_move_ends_the_hold():
     """The daemon hangs before it hears of the move, so its keeper could not know a limit."""
     site = Site()
@@ -272,6 +277,7 @@ def test_a_vm_that_waits_on_the_target_of_its_move_ends_the_hold():
     assert site.runs_on("v3")
 
 
+@pytest.mark.long
 def test_a_vm_that_runs_on_the_source_of_its_move_does_not():
     site = Site()
     site.play("sigstop n2", "order n1 move v2 n3", "advance 90s")

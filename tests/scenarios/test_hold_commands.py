@@ -25,6 +25,7 @@ def told(site):
     return "\n".join(site.told)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", few(["daemon-kill", "sigstop"]))
 @pytest.mark.parametrize("after", ["500ms", "40s"])
 def test_disarm_succeeds_only_when_the_held_node_has_stood_down(fault, after):
@@ -54,6 +55,7 @@ def test_no_timeout_proves_a_held_node_off_that_has_stood_down():
     assert site.runs_on("v2") == {2}
 
 
+@pytest.mark.long
 def test_a_stuck_drain_resets_the_held_node_only_when_a_node_takes_its_vms():
     site = Site(PAIR, README)
     site.play("order n1 maintenance n1 drain", "advance 150ms", "daemon-kill n2", "advance 90s")
@@ -63,6 +65,7 @@ def test_a_stuck_drain_resets_the_held_node_only_when_a_node_takes_its_vms():
     assert site.runs_on("v1") == site.runs_on("v2") == {1}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("option", few(["nodes=n3", "memory=55G"]))
 def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
     site = Site()
@@ -72,6 +75,7 @@ def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
     assert site.runs_on("bound") == {3}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "story",
     [
@@ -88,12 +92,14 @@ def test_an_unmanaged_vm_keeps_the_hold(story):
     assert not site.off()
 
 
+@pytest.mark.long
 def test_a_moving_vm_that_its_user_has_stopped_ends_no_hold():
     site = Site()
     site.play(*STUCK, "advance 200ms", "vm vanish v2 on n2", "advance 95s")
     assert not site.off()
 
 
+@pytest.mark.long
 def test_a_restart_elsewhere_ends_the_hold_of_its_source_only_when_the_guest_has_stopped():
     site = Site()
     site.play("sigstop n2", "order n1 move v2 n3 cold", "advance 90s")
@@ -109,6 +115,7 @@ def test_a_move_between_two_held_nodes_ends_no_hold():
     site.assert_unharmed()
 
 
+@pytest.mark.long
 def test_an_agent_is_not_retried_when_the_room_for_the_vms_is_gone():
     site = Site(THREE, f"{AGENTS} watchdog=off")
     site.play("agent n3 fails", *STUCK, "advance 75s")
@@ -132,6 +139,7 @@ def test_a_later_command_ends_a_fence_whose_agent_fails(between, off):
     assert site.off() == off
 
 
+@pytest.mark.long
 def test_a_master_that_was_away_forgets_its_fence():
     """The node has been repaired meanwhile, and is held a second time."""
     site = Site(f"{FIVE} keep", f"{AGENTS} watchdog=off")

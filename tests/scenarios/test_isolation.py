@@ -51,6 +51,7 @@ class Isolating(Hosts):
         return self.world.vm_world.nodes[node].watchdog.timeout_ms
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", few([PAIR, THREE]))
 def test_the_switch_is_away_for_longer_than_both_timeouts(nodes):
     hosts = Isolating(nodes)
@@ -71,6 +72,7 @@ def test_a_dead_node_costs_neither_the_usual_timeout_nor_the_lease(nodes):
     assert hosts.all_run()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("options", "outage", "off"),
     [("", "20s", set()), ("isolation=off watchdog=10s", "6500ms", set()), ("isolation=off watchdog=10s", "20s", {2})],
@@ -92,6 +94,7 @@ def test_a_shorter_watchdog_outlasts_the_wait_for_queued_packets(monkeypatch, ti
     assert not hosts.off()
 
 
+@pytest.mark.long
 def test_vms_wait_for_the_lease_if_the_server_refuses_the_report():
     hosts = Isolating()
     hosts.play("hang n1 activate-fails", "kill n2", "advance 85s")
@@ -100,6 +103,7 @@ def test_vms_wait_for_the_lease_if_the_server_refuses_the_report():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_a_node_whose_heartbeat_moves_keeps_its_locks():
     hosts = Isolating(THREE, "proofs=watchdog")
     told = "\n".join(hosts.teller.play(["cut n3", "advance 40s"]))
@@ -125,6 +129,7 @@ def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
     assert hosts.timeout_ms(2) == 10_000
 
 
+@pytest.mark.long
 def test_a_node_whose_vm_was_stopped_is_reset_because_its_writes_could_hit_a_restored_disk():
     hosts = Isolating()
     hosts.play("vm create p on n2 nodes=n2", "advance 5s")
@@ -209,6 +214,7 @@ def test_a_block_that_begins_to_leak_ends_in_a_reset_after_the_short_timeout(aft
     assert hosts.off() == {2}
 
 
+@pytest.mark.long
 def test_a_brief_leak_costs_nothing():
     hosts = Isolating()
     hosts.unplug()
@@ -220,6 +226,7 @@ def test_a_brief_leak_costs_nothing():
     assert hosts.kept() == {"v1", "v2"}
 
 
+@pytest.mark.long
 def test_a_new_daemon_finds_the_isolation():
     hosts = Isolating()
     hosts.unplug()
@@ -229,6 +236,7 @@ def test_a_new_daemon_finds_the_isolation():
     assert hosts.kept() == {"v1", "v2"}
 
 
+@pytest.mark.long
 def test_a_daemon_that_is_stopped_in_an_isolation_leaves_its_watchdog_armed():
     hosts = Isolating()
     hosts.unplug()
@@ -236,6 +244,7 @@ def test_a_daemon_that_is_stopped_in_an_isolation_leaves_its_watchdog_armed():
     assert hosts.off() == {2}
 
 
+@pytest.mark.long
 def test_an_isolated_half_goes_on_if_the_other_never_returns():
     hosts = Isolating()
     hosts.unplug()
@@ -246,6 +255,7 @@ def test_an_isolated_half_goes_on_if_the_other_never_returns():
     assert hosts.kept() == {"v2"}
 
 
+@pytest.mark.long
 def test_the_switch_fails_during_a_start():
     hosts = Isolating()
     hosts.play("vm stop v2", "advance 5s", "order n1 start v2 n2", "advance 100ms")
@@ -271,6 +281,7 @@ def test_the_usual_timeout_applies_where_the_short_one_would_cost_something(node
     assert hosts.timeout_ms(2) == hosts.world.vm_world.newest().known[2].watchdog_ms == 60_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_run", [False, True])
 def test_the_leftover_of_a_migration_costs_a_reset_only_if_it_has_run(has_run):
     """The target cannot destroy the instance before the outage."""

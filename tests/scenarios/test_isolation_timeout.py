@@ -17,6 +17,7 @@ def isolated(nodes=PAIR, after="15s"):
     return hosts
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("nodes", "after"), [(PAIR, "15s"), (THREE, "15s"), ("nodes 3", "70s")])
 def test_a_check_that_fails_brings_the_short_timeout_back(nodes, after):
     hosts = isolated(nodes, after)
@@ -24,12 +25,14 @@ def test_a_check_that_fails_brings_the_short_timeout_back(nodes, after):
     assert hosts.off() == {2}
 
 
+@pytest.mark.long
 def test_so_does_the_first_check_of_a_new_daemon():
     hosts = isolated()
     hosts.play("daemon-kill n2", "hang n2 isolation", "daemon-start n2", "advance 12s")
     assert hosts.off() == {2}
 
 
+@pytest.mark.long
 def test_new_daemons_do_not_put_that_reset_off():
     hosts = isolated()
     hosts.play("hang n2 isolation")
@@ -39,6 +42,7 @@ def test_new_daemons_do_not_put_that_reset_off():
     assert hosts.off() == {2}
 
 
+@pytest.mark.long
 def test_a_check_that_fails_for_a_moment_costs_nothing():
     hosts = isolated()
     hosts.play("hang n2 isolation", "advance 3s", "works n2 isolation", "advance 20s")
@@ -48,6 +52,7 @@ def test_a_check_that_fails_for_a_moment_costs_nothing():
     assert hosts.kept() == {"v1", "v2"}
 
 
+@pytest.mark.long
 def test_the_timeout_stays_short_until_the_service_has_stopped():
     hosts = Isolating()
     (master,) = (node for node in hosts.world.machines if hosts.status(node)["acting"])

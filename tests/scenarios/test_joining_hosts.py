@@ -50,6 +50,7 @@ def assert_taken(teller, found):
     assert row(teller).vm.definition == found.vm.definition
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", few(["joins-booted", "joins"]))
 @pytest.mark.parametrize("before", few(ROWS, 3))
 def test_the_guest_goes_on_and_fails_over_as_it_was_found(before, how):
@@ -68,6 +69,7 @@ def test_the_guest_goes_on_and_fails_over_as_it_was_found(before, how):
         assert len(teller.vm_world.executions.now["a"]) == 1
 
 
+@pytest.mark.long
 def test_a_vm_that_waits_for_room_is_taken_from_the_new_host():
     closed = "; ".join(f"order n1 maintenance {node}" for node in ("n1", "n3", "n5"))
     teller = new_host(f"{closed}; advance 1s; kill n2; advance 40s", "joins-booted")
@@ -89,6 +91,7 @@ def test_the_guest_outlasts_a_join_that_fails_at_first(before, how):
     assert found.running
 
 
+@pytest.mark.long
 def test_a_guest_waits_suspended_while_the_cluster_might_start_its_vm():
     teller = new_host("panic n1 doubt; advance 1s; vm crash a on n2; advance 5s", "joins-booted")
     play(teller, "daemon-start n4; advance 2s")
@@ -96,6 +99,7 @@ def test_a_guest_waits_suspended_while_the_cluster_might_start_its_vm():
     assert not instance(teller).running
 
 
+@pytest.mark.long
 def test_a_paused_guest_stays_paused():
     teller = new_host(LEFT)
     found = instance(teller)
@@ -104,6 +108,7 @@ def test_a_paused_guest_stays_paused():
     assert found.as_observed().pause is Pause.USER
 
 
+@pytest.mark.long
 def test_the_old_copy_does_not_free_the_vm_from_its_new_host():
     teller = new_host(LEFT)
     play(teller, "hang n1 copies; hang n2 copies; hang n3 copies; hang n5 copies; daemon-start n4; advance 5s")
@@ -112,6 +117,7 @@ def test_the_old_copy_does_not_free_the_vm_from_its_new_host():
     assert needs.ties_of(row(teller).vm, needs.TPM_STATE)
 
 
+@pytest.mark.long
 def test_a_member_whose_daemon_was_stopped_keeps_a_vm_that_migrated_to_it():
     teller = new_host(LEFT)
     play(teller, "vm destroy a on n4; daemon-start n4; advance 10s; daemon-stop n4; advance 10s; outside a n4 joins")
@@ -121,6 +127,7 @@ def test_a_member_whose_daemon_was_stopped_keeps_a_vm_that_migrated_to_it():
     assert found.running
 
 
+@pytest.mark.long
 def test_a_second_instance_is_suspended_and_never_resumed():
     teller = new_host("settle", "joins-booted")
     found = instance(teller)
@@ -130,6 +137,7 @@ def test_a_second_instance_is_suspended_and_never_resumed():
     assert not found.running
 
 
+@pytest.mark.long
 def test_a_guest_is_not_resumed_if_its_vm_may_have_run_while_the_new_host_was_away():
     teller = new_host(ROWS["off"], "joins-booted")
     found = instance(teller)
@@ -143,6 +151,7 @@ def test_a_guest_is_not_resumed_if_its_vm_may_have_run_while_the_new_host_was_aw
     assert not found.running
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "then", ["", LEFT, "vm stop a; advance 3s; order n1 forget a"], ids=["unforced", "leaves", "forgotten"]
 )
@@ -157,6 +166,7 @@ def test_a_guest_that_has_left_outlasts_a_cut_unless_it_is_started_by_force(then
     assert found.running is (not then)
 
 
+@pytest.mark.long
 def test_a_vm_that_is_off_on_the_new_host_starts_there_after_the_advised_command():
     teller = new_host(LEFT)
     said = play(teller, "vm destroy a on n4; daemon-start n4; advance 5s; hooked-start a n4")
@@ -166,6 +176,7 @@ def test_a_vm_that_is_off_on_the_new_host_starts_there_after_the_advised_command
     assert_taken(teller, instance(teller))
 
 
+@pytest.mark.long
 def test_a_node_that_has_lost_its_ledger_does_not_bring_its_outdated_instance():
     teller = new_host(ROWS["forgotten"])
     found = instance(teller)

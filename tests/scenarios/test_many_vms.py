@@ -94,6 +94,7 @@ def test_a_change_that_is_missed_during_a_state_exchange_causes_another() -> Non
     assert_all_know_all(made)
 
 
+@pytest.mark.long
 def test_a_restarted_daemon_gets_whole_inventories_and_changes_go_on() -> None:
     made = crowded()
     create(made, "during", N2)
@@ -107,6 +108,7 @@ def test_a_restarted_daemon_gets_whole_inventories_and_changes_go_on() -> None:
     assert_all_know_all(made)
 
 
+@pytest.mark.long
 def test_many_vms_are_reported_by_changes_and_defined_in_batches() -> None:
     made = crowded(60)
     assert {InventoryChange, Definitions} <= made.sent.keys()
@@ -126,6 +128,7 @@ def test_a_second_instance_does_not_wait_for_a_batch() -> None:
     assert s.instances.vms["v0"].rogue
 
 
+@pytest.mark.long
 def test_a_node_that_was_away_asks_for_many_definitions_without_pauses() -> None:
     made = swarm.booted(3)
     made.power_off(N3)
@@ -150,6 +153,7 @@ def test_the_definitions_of_other_vms_cause_no_look_at_the_own_instances(monkeyp
     assert not examined
 
 
+@pytest.mark.long
 def test_a_node_that_dies_in_a_burst_loses_no_adopted_vm() -> None:
     made = crowded(45)
     for number in range(30):
@@ -195,6 +199,7 @@ def test_aimed_runs(aim: str, seed: int, eager: None) -> None:
     passes_aimed(aim, seed)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seeds_", [[1], pytest.param([0, *range(2, 6)], marks=pytest.mark.long)], ids=["few", "many"])
 def test_random_runs(seeds_: list[int], eager: None) -> None:
     for seed in seeds_:

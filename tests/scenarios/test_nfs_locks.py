@@ -23,6 +23,7 @@ def test_a_node_that_has_booted_without_corosync(nodes):
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_a_node_that_has_lost_only_the_ring_and_the_heartbeat_disk():
     hosts = Isolating(THREE)
     story = told(hosts, "fault disk-hangs n3", "cut n3", "advance 75s")
@@ -31,6 +32,7 @@ def test_a_node_that_has_lost_only_the_ring_and_the_heartbeat_disk():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_a_heartbeat_on_another_server_says_nothing_about_the_share():
     assert promises_a_report(Isolating())
     hosts = Isolating(PAIR, "disk-elsewhere")

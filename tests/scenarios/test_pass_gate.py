@@ -21,6 +21,7 @@ def repeated(seed: int, vms: int) -> Played:
     return play_plan(plan)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("vms", [0, 8])
 @pytest.mark.parametrize("seeds", few((1, 4)))
 def test_a_skipped_pass_had_nothing_to_do(vms: int, seeds: int) -> None:

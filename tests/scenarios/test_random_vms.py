@@ -30,6 +30,7 @@ def test_a_new_daemon_breaks_while_it_starves_its_watchdog() -> None:
     passes(77000001, 3, copies=True)
 
 
+@pytest.mark.long
 def test_a_commit_is_judged_by_the_votes_of_its_moment() -> None:
     """In this run's twin, a heartbeat commits a change just before the last node stores a file with other votes."""
     passes(223, VMS, copies=True)
@@ -41,16 +42,19 @@ def test_a_master_without_a_ledger_hears_of_a_vm() -> None:
     passes(1_000_004, VMS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("place", few(range(2)))
 def test_with_a_disk(place: int) -> None:
     passes([seed for seed in usual(40)[24:] if draw_plan(seed, vms=VMS).options.disk][place], VMS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(LARGE))
 def test_large(seed: int) -> None:
     passes(seed, 60, (3, 9))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few((4, 5, 10)))  # in these runs, nodes with VMs stay away until their proof
 def test_a_careless_manager_relocates(seed: int) -> None:
     plan = with_defaults(draw_plan(seed, (3, 5), vms=VMS))
@@ -59,6 +63,7 @@ def test_a_careless_manager_relocates(seed: int) -> None:
     assert violation is None, plan.format_as_story(violation)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("relocates", few([False, True]))
 def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
     plan = with_defaults(draw_plan(4, (3, 5), vms=VMS))

@@ -22,6 +22,7 @@ ONCE_WRONG = [
 DISK = "/var/lib/libvirt/images/db.qcow2"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("text", ONCE_WRONG)
 def test_a_sequence_whose_remedy_once_failed(text):
     room, _ = told(events.read(text), 6)

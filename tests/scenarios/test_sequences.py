@@ -46,6 +46,7 @@ def test_a_cable_is_out_briefly(host):
     assert hosts.kept() == {"v1", "v2", "v3"}
 
 
+@pytest.mark.long
 def test_one_host_stays_off_after_all_have_shut_down():
     hosts = Hosts(THREE)
     hosts.shut_down("n1", "n2", "n3")
@@ -53,6 +54,7 @@ def test_one_host_stays_off_after_all_have_shut_down():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_a_host_that_was_off_replaces_one_that_dies():
     hosts = Hosts(THREE)
     hosts.shut_down("n3")
@@ -61,6 +63,7 @@ def test_a_host_that_was_off_replaces_one_that_dies():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_the_last_of_three_waits_for_a_second_after_its_boot():
     hosts = Hosts(THREE)
     for host in ("n3", "n2", "n1"):
@@ -71,6 +74,7 @@ def test_the_last_of_three_waits_for_a_second_after_its_boot():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_the_last_living_host_keeps_its_vm_until_another_returns():
     hosts = Hosts(THREE)
     hosts.play("kill n2 n3", "advance 100s", "power n2", "advance 60s")
@@ -92,6 +96,7 @@ def test_the_switch_reboots_during_a_migration():
     assert hosts.kept() == {"v1", "v2", "v3"}
 
 
+@pytest.mark.long
 def test_a_drain_leaves_a_lost_vm_its_room():
     hosts = Hosts(THREE, "watchdog=120s memory=10G,10G,10G")
     hosts.play("vm create drained on n2 memory=6G", "vm create lost on n3 memory=6G", "advance 5s")
@@ -108,6 +113,7 @@ def test_a_migration_leaves_a_lost_vm_its_room():
     assert "lost" in hosts.running()
 
 
+@pytest.mark.long
 def test_votes_are_not_handed_to_a_node_that_cannot_write():
     hosts = Hosts(THREE)
     hosts.play("memory n1 full", "advance 15s")
@@ -123,6 +129,7 @@ def test_a_master_that_leaves_does_not_take_the_vote_with_it():
     assert hosts.all_run()
 
 
+@pytest.mark.long
 def test_a_vm_that_a_failed_move_has_cost_its_memory_starts_at_once():
     hosts = Hosts(THREE, "progress")
     hosts.play("fault guest-works n3 v3 200000", "order n1 maintenance n3 drain", "advance 5s", "cut n1 | n2 | n3")

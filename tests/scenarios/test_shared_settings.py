@@ -15,6 +15,7 @@ FAULTS = ("kill {}", "power {}", "daemon-kill {}", "daemon-start {}", "cut {}", 
 CERTAIN = ("refused", "conflict", "no-master")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(range(6)))
 def test_a_change_applies_to_all_nodes_or_to_none(seed):
     dice, teller = Random(seed), Teller()

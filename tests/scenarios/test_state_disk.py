@@ -64,6 +64,7 @@ def scene(request: pytest.FixtureRequest) -> Scene:
     return Scene(request.param)
 
 
+@pytest.mark.long
 def test_the_others_go_on_and_the_node_counts_again_after_the_repair(scene: Scene) -> None:
     said = scene.play("memory SICK full", "advance 3s", "daemon-kill WELL", "advance 1s", "daemon-start WELL", "advance 3s")
     said += scene.play("vm crash web on WELL", "advance 5s", "daemon-kill SICK", "daemon-start SICK", "advance 15s")
@@ -97,6 +98,7 @@ def test_a_ledger_on_its_reserve_still_commits(scene: Scene) -> None:
     assert scene.runs("web") == [scene.sick if scene.pair else 3]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "restart", [("daemon-kill SICK", "daemon-start SICK"), ("kill SICK", "power SICK")], ids=["daemon", "boot"]
 )

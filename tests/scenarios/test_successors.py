@@ -52,6 +52,7 @@ def test_a_vm_that_waits_for_a_removed_node_does_not_keep_its_successor_out() ->
     assert listed(teller) == [1, 3], "the VM's rule names the id 2"
 
 
+@pytest.mark.long
 def test_a_removed_node_for_which_a_vm_waits_has_no_vote():
     teller = Teller()
     teller.play(["nodes 4", "vms watchdog=10s boots=never", "boot", "advance 5s", "vm create a on n4 nodes=n4", "advance 3s"])
@@ -99,6 +100,7 @@ def stream_from_n1(monkeypatch, stream):
     monkeypatch.setattr(Databases, "_build_server_report", with_stream)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("stream", "gap_s", "promoted"), [("pg_receivewal", 0, True), ("n3", 0, False), ("n3", 20, False)])
 def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s, promoted):
     """n4 has no database. A backup streams for ever, and the server of a removed node may. The gap is asynchronous."""
@@ -115,6 +117,7 @@ def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s,
     assert teller.w.machines[2].primary is promoted
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("stream", "promoted"), [("pg_receivewal", True), ("n3", False)])
 def test_a_removed_standby_counts_beside_the_new_node_with_its_id(monkeypatch, stream, promoted):
     """n4 and n5 have no database. The new node has not joined yet."""

@@ -1,5 +1,7 @@
 """Nothing of a forgotten VM harms the next VM of its name, even if that has the same UUID."""
 
+import pytest
+
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance
@@ -59,6 +61,7 @@ def test_it_is_not_reported_with_the_former_definition():
     assert not instances.vms["a"].definition
 
 
+@pytest.mark.long
 def test_it_inherits_no_receipt() -> None:
     """n3 dies with a receipt. The checker notices a start with older TPM state."""
     teller = Teller()

@@ -177,6 +177,7 @@ def test_the_shutdown_of_a_host_asks_a_guest_that_cannot_move_at_once(obstacle):
     assert 2 not in site.world.daemons
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("late", "ready"),
     [
@@ -193,12 +194,14 @@ def test_the_shutdown_of_a_host_waits_for_a_target_that_is_still_coming_up(late,
     assert not [line for line in site.told if "ShutDownVm" in line]
 
 
+@pytest.mark.long
 def test_a_stop_for_a_node_that_is_cut_off_outdates_its_instance():
     site = Site("deaf", "nodes 3 no-cloud", "watchdog=10s isolation=0s")
     site.play("cut n2; advance 1s; order n1 stop v2; advance 40s; heal; advance 20s")
     assert site.ends() == CUT
 
 
+@pytest.mark.long
 def test_a_stop_after_the_proof_outdates_the_instance_of_a_vm_that_cannot_fail_over():
     site = Site("deaf", "nodes 3 no-cloud", "watchdog=10s isolation=0s")
     site.play("vm create p on n2 nodes=n2; advance 5s; cut n2; advance 40s; order n1 stop p; heal; advance 20s")
@@ -354,6 +357,7 @@ def test_outdated_memory_is_not_resumed_for_a_shutdown():
     assert site.ends() == CUT
 
 
+@pytest.mark.long
 def test_a_stop_that_has_timed_out_in_the_queue_does_not_strike_later():
     site = Site(nodes=test_hold.THREE)
     site.play("memory n1 full; memory n2 full; memory n3 full; daemon-kill n3; daemon-start n3; advance 3s")

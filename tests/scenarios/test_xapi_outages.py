@@ -39,6 +39,7 @@ def announced(world):
     return [known.watchdog_ms for _, known in sorted(world.vm_world.newest().known.items())]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", few(list(POOLS), 2))
 def test_an_outage_that_is_shorter_than_the_timeout_costs_nothing(name):
     hosts, vms, cut = POOLS[name]

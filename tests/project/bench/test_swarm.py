@@ -37,6 +37,7 @@ def counted(vms: int) -> Counter[str]:
     return counts
 
 
+@pytest.mark.long
 def test_three_times_the_vms_cost_at_most_linearly_more_and_no_more_passes() -> None:
     few, many = counted(100), counted(300)
     assert len(few) == len(WORK) + 1
@@ -44,6 +45,7 @@ def test_three_times_the_vms_cost_at_most_linearly_more_and_no_more_passes() -> 
     assert many["run_pass"] < 1.5 * few["run_pass"]
 
 
+@pytest.mark.long
 def test_labels_that_are_written_one_by_one_cost_no_pass_each(monkeypatch: pytest.MonkeyPatch) -> None:
     schedule, turns = Hypervisor._schedule_job_end, itertools.count()
 

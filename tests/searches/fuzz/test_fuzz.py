@@ -41,6 +41,7 @@ def test_most_requests_are_whole_frames() -> None:
     assert all(isinstance(each, Sent) for each in sent)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason="a reader is another user, and only root can start a process of one")
 def test_every_broken_request_has_one_clear_answer() -> None:
     found = virtual(REQUESTS, SEED)

@@ -52,6 +52,7 @@ def test_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
     assert {tuple(sorted(frame)) for frame in frames} == {("told",), ("node", "now_ms", "what"), ("holds", "why")}
 
 
+@pytest.mark.long
 def test_a_seed_twice_is_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     words = ["simulate", "--seed", "7", "--nodes", "3", "--hours", "0.01"]
     assert main(words) == 0
@@ -63,6 +64,7 @@ def test_a_seed_twice_is_the_same(capsys: pytest.CaptureFixture[str]) -> None:
     assert "holds: no invariant was violated" in first
 
 
+@pytest.mark.long
 def test_a_seed_that_breaks_a_promise(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(view_changes, "end_lease", lambda s, reason: iter(()))
     assert any(main(["simulate", "--seed", str(seed)]) == 1 for seed in range(100))

@@ -151,6 +151,7 @@ def test_a_lost_host_is_one_problem_beside_a_third_node():
     assert [each.cause["code"] for each in groups if each.level != "note"] == ["node-absent"]
 
 
+@pytest.mark.long
 def test_a_lost_host_is_one_mail_and_its_long_resync_is_another(tmp_path):
     cluster = Notified(tmp_path / "store.db", *PAIR, "mirror n1 create db", *WEB)
     assert cluster.run("kill n2", "advance 130s") == ["incident"]

@@ -112,12 +112,14 @@ def restarts(*nodes):
     return [each for node in nodes for each in (f"install {PROTOCOL} n{node}", "advance 5s")]
 
 
+@pytest.mark.long
 def test_a_failover_is_one_message_whoever_restarts_or_returns(cluster):
     assert cluster.run("kill n1", "advance 40s") == ["incident"]
     assert "loss of node 1; over" in cluster.unaided().subject
     assert cluster.run("power n1", "advance 20s", *restarts(1, 2, 3), "advance 90s") == ["incident"]
 
 
+@pytest.mark.long
 def test_a_vm_that_waits_for_a_proof_is_no_second_mail(cluster):
     assert cluster.run("advance 20s", "agent n1 fails", "kill n1", "advance 160s") == ["incident-open"]
     assert cluster.run("fence --confirm n1 at n2", "advance 100s") == ["incident", "incident-open"]
@@ -137,6 +139,7 @@ def test_a_dead_nas_is_one_mail_and_an_independent_problem_is_another(cluster):
     assert cluster.run("fault read-only n3", "advance 120s") == ["incident-open", "problem"]
 
 
+@pytest.mark.long
 def test_a_webhook_gets_an_incident_without_an_end_within_the_delay_and_also_its_vm(tmp_path):
     cluster = Notified(tmp_path / "store.db", *SMALL, channel="webhook")
     assert cluster.run("advance 20s", "agent n1 fails", "kill n1", "advance 55s") == []
@@ -171,6 +174,7 @@ def test_a_node_that_can_deliver_gets_its_turn(cluster):
     assert not any(each.outbox.failures for each in cluster.members.values())
 
 
+@pytest.mark.long
 def test_a_node_that_is_cut_off_reports_that_and_not_the_incident(cluster):
     assert cluster.run("agent n3 fails", "cut n3", "advance 80s") == ["incident", "no-quorum"]
     assert cluster.sent[1][1] == 3
@@ -180,17 +184,20 @@ def test_a_node_that_is_cut_off_reports_that_and_not_the_incident(cluster):
     assert len({job.id for _, _, job in cluster.sent if job.topic == "no-quorum"}) == 2
 
 
+@pytest.mark.long
 def test_nodes_without_a_quorum_send_one_message_together(tmp_path):
     cluster = Notified(tmp_path / "store.db", "nodes 5", *SMALL[1:])
     assert cluster.run("kill n1 n2 n3", "advance 150s") == ["no-quorum"]
 
 
+@pytest.mark.long
 def test_a_planned_reboot_shutdown_and_slow_cold_start_are_no_alarm(cluster):
     assert cluster.run("daemon-stop n1", "advance 20s", "kill n1", "advance 120s", "power n1", "advance 30s") == []
     stops = [each for node in (1, 2, 3) for each in (f"daemon-stop n{node}", "advance 10s", f"kill n{node}", "advance 10s")]
     assert cluster.run(*stops, "power n3", "advance 150s", "power n2", "advance 20s", "power n1", "advance 90s") == []
 
 
+@pytest.mark.long
 def test_a_loss_of_all_power_is_reported_and_so_is_a_start_that_finds_no_quorum(cluster):
     assert cluster.run("advance 15s", "kill n1 n2 n3", "power n1", "advance 590s") == []
     assert cluster.run("advance 20s") == ["no-quorum"]
@@ -203,6 +210,7 @@ def test_the_others_report_for_a_master_of_an_earlier_release(cluster):
     assert cluster.sent[0][1] == 2
 
 
+@pytest.mark.long
 def test_broken_replication_is_reported_once(tmp_path):
     cluster = Notified(tmp_path / "store.db", "nodes 3 database postgresql commits=0", SMALL[1], "boot", "advance 20s")
     assert cluster.run("fault server-cut n3", "advance 20s", "fault-ends server-cut n3", "advance 70s") == []
@@ -211,6 +219,7 @@ def test_broken_replication_is_reported_once(tmp_path):
     assert cluster.run("fault-ends server-cut n3", "advance 120s") == ["problem-over", "replication"]
 
 
+@pytest.mark.long
 def test_a_lasting_problem_and_its_end_are_sent_once_whoever_restarts(cluster):
     assert cluster.run("disarm n1 cables", "advance 40s", "arm n1", "advance 70s") == []
     assert cluster.run("disarm n1 cables", "advance 90s") == ["problem"]
@@ -220,6 +229,7 @@ def test_a_lasting_problem_and_its_end_are_sent_once_whoever_restarts(cluster):
     assert cluster.run("disarm n1 cables", "advance 90s") == ["problem", "problem", "problem-over"]
 
 
+@pytest.mark.long
 def test_two_read_only_slaves_are_one_message(cluster):
     assert cluster.run("fault read-only n2", "fault read-only n3", "advance 200s") == ["problem"]
     assert {"state-disk-failed 2 n2", "state-disk-failed 3 n3"} <= set(cluster.sent[0][2].subjects)
@@ -227,6 +237,7 @@ def test_two_read_only_slaves_are_one_message(cluster):
     assert "free up space" in cluster.unaided().body
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fault", "code"), [("hypervisor-stopped", "node-takes-no-vms"), ("disk-cut", "heartbeat-disk-lost")])
 def test_a_fault_on_both_nodes_of_a_pair_is_sent_once_for_each(tmp_path, fault, code):
     cluster = Notified(tmp_path / "store.db", "nodes 2 device=1 disk arbiter lease_ms=7130", *SMALL[1:])
@@ -235,11 +246,13 @@ def test_a_fault_on_both_nodes_of_a_pair_is_sent_once_for_each(tmp_path, fault, 
     assert sorted(key.node for key in keys if key.code == code) == [1, 2]
 
 
+@pytest.mark.long
 def test_a_node_that_has_missed_the_end_does_not_repeat_it(cluster):
     cluster.run("panic n1 smoke", "advance 90s", "daemon-stop n3", "advance 10s", "kill n3", "recover n1", "advance 100s")
     assert cluster.run("power n3", "advance 150s") == ["problem", "problem-over"]
 
 
+@pytest.mark.long
 def test_a_node_that_stays_away_is_reported_unless_an_incident_has_done_that(cluster):
     assert cluster.run("kill n3", "advance 700s", "power n3", "advance 30s") == ["incident"]
     assert cluster.run("daemon-stop n3", "advance 20s", "kill n3", "advance 540s") == ["incident"]
@@ -290,6 +303,7 @@ def test_a_problem_that_gives_way_to_a_worse_one_is_not_over_and_its_return_is_s
     assert sent == [(60, "problem"), (560, "problem"), (960, "problem-over")]
 
 
+@pytest.mark.long
 def test_the_return_of_a_hidden_problem_is_sent_once_whoever_restarts(cluster):
     cluster.run("panic n1 smoke", "advance 90s", "disarm n1 cables", "recover n1", "advance 100s")
     cluster.run("arm n1", "advance 1s", "panic n1 smoke", *restarts(1, 2, 3), "advance 100s")
@@ -350,6 +364,7 @@ def test_a_broken_daemon_that_exits_is_an_incident(cluster):
     assert cluster.run("at 0ms poisoned n3 one", "advance 90s") == ["incident"]
 
 
+@pytest.mark.long
 def test_a_broken_daemon_without_a_hold_is_reported(cluster):
     cluster.run("hang n3 hold", "advance 10s", "at 0ms poisoned n3 one", "advance 90s")
     assert (3, "no-quorum") in [(node, job.topic) for _, node, job in cluster.sent]
@@ -401,10 +416,12 @@ def test_old_incidents_are_sent_neither_after_a_long_stop_nor_to_a_new_receiver(
     assert list(box.claim_due_topics(due, 9000)) == []
 
 
+@pytest.mark.long
 def test_a_held_node_is_sent_as_a_problem_and_its_vms_do_not_wait(cluster):
     assert notices.VMS_WAIT not in cluster.run("daemon-kill n1", "advance 120s")
     assert [job.subjects for _, _, job in cluster.sent if job.topic == notices.PROBLEM] == [("node-held 1 n1",)]
 
 
+@pytest.mark.long
 def test_the_last_daemon_sends_without_a_lease(cluster):
     assert cluster.run("daemon-kill n1", "daemon-kill n2", "advance 120s") == [notices.NO_QUORUM]

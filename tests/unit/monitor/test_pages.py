@@ -29,6 +29,7 @@ def actions(reply: Reply, subject: str) -> list[str]:
     return [each["data-action"] for _, each in reply.tags if unquote(each.get("data-subject", "")) == subject]
 
 
+@pytest.mark.long
 def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN, "identity vm-hidden n3 shop", "settle", "advance 5s")
     with site(tmp_path) as web, cluster.daemon():
@@ -48,6 +49,7 @@ def test_the_pages_of_another_node_name_an_unmanaged_vm(tmp_path: Path) -> None:
             assert actions(cockpit.shows("/vms", "was last seen"), "shop") == ["dismiss"]
 
 
+@pytest.mark.long
 def test_the_mirrors_are_listed_with_their_copies(tmp_path: Path) -> None:
     start = ("nodes 2 device=1", "vms mirrors resync=100s", "boot", "settle", "mirror n1 create disk", "settle")
     cluster = Recorded(tmp_path, *start, "vm create web on n1 mirrors=disk", "settle")
@@ -57,6 +59,7 @@ def test_the_mirrors_are_listed_with_their_copies(tmp_path: Path) -> None:
         web.shows("/vms", "Mirrors: 0 of 1", "n1 current", "n2 behind")
 
 
+@pytest.mark.long
 def test_the_overview_follows_a_lost_uplink(tmp_path: Path) -> None:
     """The loss changes no VM, so the revision of the VMs does not announce it."""
     cluster = Recorded(
@@ -68,6 +71,7 @@ def test_the_overview_follows_a_lost_uplink(tmp_path: Path) -> None:
         web.shows("/", "does not reach the network", "not all VMs would survive")
 
 
+@pytest.mark.long
 def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN)
     with site(tmp_path) as web:
@@ -104,6 +108,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             assert "does not answer" not in web.shows("/", "No quorum ·").text
 
 
+@pytest.mark.long
 def test_a_chart_that_is_older_than_its_headline_is_left_out(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN)
     with cluster.daemon(), site(tmp_path) as web:
@@ -115,6 +120,7 @@ def test_a_chart_that_is_older_than_its_headline_is_left_out(tmp_path: Path) -> 
         assert ("detects the loss" in first) == ("the incident is over" in first)
 
 
+@pytest.mark.long
 def test_names_stay_text(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN[:4])
     with cluster.daemon(), site(tmp_path) as web:
@@ -134,6 +140,7 @@ def test_names_stay_text(tmp_path: Path) -> None:
         assert not {"\u202e", "\x1b"} & set(reply.body)
 
 
+@pytest.mark.long
 def test_only_cockpit_gets_buttons_and_they_fit_the_state(tmp_path: Path) -> None:
     odd = (*HOSTILE, "a b", "turn\u202eed")
     cluster = Recorded(tmp_path, *BEGIN, "vm stop big", "order n1 maintenance n3", "settle")
@@ -168,6 +175,7 @@ def test_a_stale_page_in_cockpit_links_to_the_other_hosts(tmp_path: Path) -> Non
     assert re.findall(r':9090/corolistener" [^>]*><bdi>(\w+)', banner) == ["n1", "n3"]
 
 
+@pytest.mark.long
 def test_wrong_addresses_are_answered_and_readers_cost_the_daemon_nothing(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN[:4], f"vm create {' '.join(f'v{n:03}' for n in range(105))} memory=0G on n1", "settle")
     first_period = time.monotonic() // RENEW_S
@@ -208,6 +216,7 @@ def test_the_daemon_refuses_wrong_questions_about_the_past(tmp_path: Path, verb:
         assert refused.value.code == "bad-request"
 
 
+@pytest.mark.long
 def test_the_pages_say_that_records_are_out_of_reach(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN)
     (tmp_path / "corosync.conf").write_text("totem {")  # so no other node can be asked
@@ -218,6 +227,7 @@ def test_the_pages_say_that_records_are_out_of_reach(tmp_path: Path) -> None:
             assert "No events are recorded." not in text
 
 
+@pytest.mark.long
 def test_an_unreadable_store_is_named_and_is_no_bug_of_the_daemon(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     cluster = Recorded(tmp_path, "nodes 2", "boot")
     (tmp_path / "store.db").unlink()

@@ -165,6 +165,7 @@ def test_a_connection_ends_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert asyncio.run(story()) == b""
 
 
+@pytest.mark.long
 def test_pages_share_answers_and_a_flood_of_questions_is_bounded(tmp_path: Path) -> None:
     async def story() -> None:
         asked = questions.Questions(str(tmp_path / "run"))

@@ -26,6 +26,7 @@ def _no_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("corolistener.monitor.snapshot.RENEW_S", float("inf"))
 
 
+@pytest.mark.long
 def test_only_changed_vms_are_fetched_unless_rules_or_members_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Recorded(tmp_path, "nodes 3", "vms agents boots=never", "boot", "settle", "vm create a b c d on n1", "settle")
     described, describe = set[str](), vms._describe_vm

@@ -40,6 +40,7 @@ def test_the_quorum_device_is_node_0(typed: Type, root: Path) -> None:
         assert "3 of 3 expected, this node has 1, quorum 2\n" in typed("status", "--verbose").out
 
 
+@pytest.mark.long
 def test_status_says_what_a_disallowed_node_waits_for(typed: Type, root: Path) -> None:
     start = "nodes 5", "vms proofs=farewell,suspend", "boot", "settle", "vm create a on n3", "settle"
     with simulated(str(root / "run"), *start, me=3) as scene:

@@ -38,6 +38,7 @@ def costs(report: Any) -> list[tuple[Any, ...]]:
     return [(each["vm"], each["was"], each["node"], each["state"]) for each in report["vms"]]
 
 
+@pytest.mark.long
 def test_two_losses_are_one_incident_whatever_the_clocks_say(typed: Type, store: Path) -> None:
     reports = []
     for skew_s in (0, 3600):
@@ -59,6 +60,7 @@ def test_two_losses_are_one_incident_whatever_the_clocks_say(typed: Type, store:
     ]
 
 
+@pytest.mark.long
 def test_a_node_that_stays_cut_off_does_not_join_two_incidents(typed: Type, store: Path) -> None:
     Chronicled(store, *BEGIN).play("agent n3 fails", "cut n3", "advance 60s", "kill n5", "advance 60s", "heal", "advance 30s")
     first, second = told(typed, "list")["incidents"]
@@ -70,6 +72,7 @@ def test_a_node_that_stays_cut_off_does_not_join_two_incidents(typed: Type, stor
     assert 3 not in {each["node"] for each in told(typed, "last")["timeline"]}
 
 
+@pytest.mark.long
 def test_a_dead_switch_costs_every_vm_the_time_that_it_was_suspended(typed: Type, store: Path) -> None:
     Chronicled(store, *BEGIN).play("cut n1 | n2 | n3 | n4", "advance 30s", "heal", "advance 30s")
     report = told(typed, "last")
@@ -78,6 +81,7 @@ def test_a_dead_switch_costs_every_vm_the_time_that_it_was_suspended(typed: Type
     assert all(each["exact"] and 20_000 < each["up_ms"] - each["down_ms"] < 35_000 for each in report["vms"])
 
 
+@pytest.mark.long
 def test_an_incident_has_no_end_while_a_vm_waits(typed: Type, store: Path) -> None:
     Chronicled(store, *BEGIN).play("kill n4 n5", "advance 60s")
     report = told(typed, "last")
@@ -85,6 +89,7 @@ def test_an_incident_has_no_end_while_a_vm_waits(typed: Type, store: Path) -> No
     assert "no node can take it: it may not run there (3 nodes)" in report["text"]
 
 
+@pytest.mark.long
 def test_a_node_that_comes_back_during_the_incident_is_in_its_timeline(typed: Type, store: Path) -> None:
     Chronicled(store, *BEGIN, skew_s=999).play("kill n4 n5", "advance 30s", "boot n4", "advance 60s")
     report = told(typed, "last")
@@ -93,6 +98,7 @@ def test_a_node_that_comes_back_during_the_incident_is_in_its_timeline(typed: Ty
     assert 30_000 < resumed["ms"] == report["vms"][0]["up_ms"] <= report["ms"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "repair"),
     [("sigstop", "sigcont"), ("daemon-kill", "daemon-start"), ("corosync-stop", "corosync-start"), ("freeze", "thaw")],
@@ -108,6 +114,7 @@ def test_a_master_that_fails_and_returns_is_one_incident(typed: Type, store: Pat
     )
 
 
+@pytest.mark.long
 def test_a_graceful_stop_is_no_incident_and_mistakes_get_one_line(typed: Type, store: Path) -> None:
     assert typed("incident", "list").err == f"corolistener: store: {store}: no daemon has written to this store yet\n"
     Chronicled(store, *BEGIN).play("daemon-stop n1", "advance 60s")
@@ -123,6 +130,7 @@ def test_a_graceful_stop_is_no_incident_and_mistakes_get_one_line(typed: Type, s
         assert (done.status, end in done.err.splitlines()[-1]) == (status, True)
 
 
+@pytest.mark.long
 def test_why_answers_for_the_past(typed: Type, store: Path) -> None:
     cluster = Chronicled(store, *BEGIN)
     before = cluster.time.isoformat()
@@ -185,6 +193,7 @@ def test_the_survivors_know_how_an_incident_began_whose_first_master_died(typed:
     assert report["manager"][0]["down_ms"] == 0 < 3000 < report["vms"][0]["down_ms"] < report["manager"][0]["up_ms"]
 
 
+@pytest.mark.long
 def test_an_incident_outlives_the_restart_of_every_daemon(typed: Type, store: Path) -> None:
     restarts = [each for node in (1, 2, 3) for each in (f"install 10 n{node}", "advance 5s")]
     Chronicled(store, *SMALL).play(
@@ -238,6 +247,7 @@ def test_harmless_events_are_no_incidents(typed: Type, store: Path) -> None:
     assert told(typed, "list")["incidents"] == []
 
 
+@pytest.mark.long
 def test_a_loss_of_all_power_is_an_incident(typed: Type, store: Path) -> None:
     Chronicled(store, *SMALL, skew_s=999).play("advance 60s", "kill n1 n2 n3", "advance 100s", "boot", "advance 60s")
     report = only(typed)
@@ -247,6 +257,7 @@ def test_a_loss_of_all_power_is_an_incident(typed: Type, store: Path) -> None:
     assert "power loss or crash of all nodes" in report["text"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("meanwhile", [(), ("daemon-exits-to-restart n2 n3", "daemon-start n2 n3")])
 def test_a_host_whose_daemon_is_late_has_lost_its_power_too(typed: Type, store: Path, meanwhile: tuple[str, ...]) -> None:
     cluster = Chronicled(store, *SMALL)
@@ -266,6 +277,7 @@ def test_the_reset_of_one_host_beside_dead_daemons_is_no_loss_of_all_power(typed
     assert report["vms"] == []
 
 
+@pytest.mark.long
 def test_a_loss_of_all_power_extends_the_open_incident(typed: Type, store: Path) -> None:
     Chronicled(store, *SMALL).play(
         "agent n1 fails",
@@ -283,6 +295,7 @@ def test_a_loss_of_all_power_extends_the_open_incident(typed: Type, store: Path)
     assert report["vms"][0]["down_ms"] == 0 < 100_000 < report["vms"][0]["up_ms"] <= report["ms"]
 
 
+@pytest.mark.long
 def test_a_node_that_died_long_before_a_cold_start_reports_no_loss_of_power(typed: Type, store: Path) -> None:
     Chronicled(store, *SMALL).play(
         "kill n3", "advance 30s", "daemon-stop n2", "daemon-stop n1", "advance 30s", "kill n1 n2", "boot", "advance 60s"
@@ -290,6 +303,7 @@ def test_a_node_that_died_long_before_a_cold_start_reports_no_loss_of_power(type
     assert "power" not in {kind for each in told(typed, "list")["incidents"] for kind, _, _ in failures(each)}
 
 
+@pytest.mark.long
 def test_a_vm_whose_node_has_lost_only_its_daemon_has_no_downtime(typed: Type, store: Path) -> None:
     Chronicled(store, SMALL[0], f"{SMALL[1]} hold=off", *SMALL[2:]).play("agent n1 fails", "daemon-kill n1", "advance 40s")
     report = only(typed)
@@ -320,6 +334,7 @@ def test_the_store_of_a_release_shows_its_incident(typed: Type, store: Path) -> 
     assert (costs(report), report["manager"], report["lost_transactions"]) == ([("db", 3, 1, "running")], [], None)
 
 
+@pytest.mark.long
 def test_lost_transactions_are_counted_when_the_former_primary_is_back(typed: Type, store: Path) -> None:
     cluster = Chronicled(
         store, "nodes 3 database postgresql commits=0", "vms watchdog=off agents boots=never", "boot", "advance 8s"
@@ -335,6 +350,7 @@ def test_lost_transactions_are_counted_when_the_former_primary_is_back(typed: Ty
     assert f"the database lost {discarded['fields']['transactions']} transactions" in reports[0]["text"]
 
 
+@pytest.mark.long
 def test_a_held_node_is_an_open_incident_without_downtime(typed: Type, store: Path) -> None:
     cluster = Chronicled(store, *SMALL)
     cluster.play("daemon-kill n1", "advance 60s")
@@ -347,6 +363,7 @@ def test_a_held_node_is_an_open_incident_without_downtime(typed: Type, store: Pa
     assert (report["ms"] > 60_000, report["vms"]) == (True, [])
 
 
+@pytest.mark.long
 def test_a_crash_is_an_incident_only_if_the_vm_stays_down(typed: Type, store: Path) -> None:
     cluster = Chronicled(store, *SMALL)
     cluster.play("vm crash web on n1", "advance 60s")

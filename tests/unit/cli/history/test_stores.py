@@ -96,6 +96,7 @@ def test_each_fact_comes_once_and_programs_get_each_entry(typed: Type, stores: S
     assert [(each["node"], each["fields"]) for each in entries] == [(node, {"node": "3"}) for node in (1, 2, 1, 2)]
 
 
+@pytest.mark.long
 def test_a_long_history_comes_whole_and_from_an_older_node_in_part(typed: Type, stores: ServedStores) -> None:
     for node in (1, 2, 3):
         log(stores, node, *((1 + n // 2, f"vm-crashed vm=web{n} crashes={node}") for n in range(4500)))
@@ -159,6 +160,7 @@ def loss(incident: str, seconds: int) -> list[tuple[float, str]]:
     ]
 
 
+@pytest.mark.long
 def test_an_incident_names_each_unprotected_vm_once(typed: Type, stores: ServedStores) -> None:
     for node in (1, 2):
         log(stores, node, *loss("4.0", 100), *loss("8.0", 200), (205, "vm-left-behind vm=old node=3 why=local"))

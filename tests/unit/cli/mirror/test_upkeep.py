@@ -4,6 +4,8 @@ import json
 import re
 from dataclasses import replace
 
+import pytest
+
 from unit.cli.mirror.conftest import WEB, fail
 
 VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
@@ -84,6 +86,7 @@ def test_a_kernel_that_could_crash_needs_a_consent(pair, said):
     assert "are equal" in said("verify web --yes")
 
 
+@pytest.mark.long
 def test_offline_and_back(pair, said):
     scene = pair(*VM)
     assert "is in use on n1; move a to n2 first" in said("offline web --on n1", 1)
@@ -96,6 +99,7 @@ def test_offline_and_back(pair, said):
     assert said("repair web").endswith(CURRENT)
 
 
+@pytest.mark.long
 def test_an_offline_copy_returns_by_itself_on_a_new_disk(pair, said, typed):
     scene = pair(*VM)
     said("offline web --on n2")
@@ -104,6 +108,7 @@ def test_an_offline_copy_returns_by_itself_on_a_new_disk(pair, said, typed):
     assert not [code for code in problems(typed) if code.startswith("mirror-")]
 
 
+@pytest.mark.long
 def test_a_copy_can_be_taken_offline_before_its_new_volume_is_made(pair, said):
     scene = pair(*VM, "fault mirror-wiped n2", "advance 30s")
     world = scene.teller.vm_world.mirrors
@@ -117,6 +122,7 @@ def test_a_copy_can_be_taken_offline_before_its_new_volume_is_made(pair, said):
     assert "n1 current; n2 offline" in said("list")
 
 
+@pytest.mark.long
 def test_a_repair_names_a_link_that_still_drops_frames(pair, said):
     scene = pair(*VM, "fault mirror-drops-frames n2", "advance 50s")
     assert "n1 current; n2 kept apart" in said("list")
@@ -125,6 +131,7 @@ def test_a_repair_names_a_link_that_still_drops_frames(pair, said):
     assert said("repair web").endswith(CURRENT)
 
 
+@pytest.mark.long
 def test_no_command_relies_on_a_disk_that_has_died_in_a_freeze(pair, said, typed):
     outage = ("fault port-down n1", "fault port-down n2", "fault mirror-cut n1", "advance 8s")
     end = ("fault-ends port-down n1", "fault-ends port-down n2", "advance 5s")

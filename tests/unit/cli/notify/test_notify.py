@@ -141,6 +141,7 @@ def test_the_names_of_vms_stay_text(root, configure, name):
     assert "@all" not in post["text"]
 
 
+@pytest.mark.long
 def test_an_incident_has_the_text_of_incident_show(typed, root, configure, monkeypatch):
     begin = ("nodes 3", "vms boots=never watchdog=off agents", "boot", "settle", "vm create web on n1", "settle")
     Chronicled(root / "store.db", *begin).play("kill n1", "advance 60s", "fault service-dies n2", "advance 20s")

@@ -154,6 +154,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path)
     assert contents(root) == before
 
 
+@pytest.mark.long
 def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
     """An empty answer selects the default. With --yes, there are no prompts."""
     ours, theirs = pty.openpty()

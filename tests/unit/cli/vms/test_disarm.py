@@ -81,6 +81,7 @@ def test_members_that_do_not_follow_are_named(typed: Type, scene: Scene) -> None
     assert (late.status, late.out.splitlines()[-1].startswith("armed, but NOT yet on n3")) == (1, True)
 
 
+@pytest.mark.long
 def test_an_absent_node_and_a_watchdog_that_cannot_stop_are_named(typed: Type, scene: Scene) -> None:
     dog = scene.teller.vm_world.nodes[NodeId(1)].watchdog
     perform = dog.perform_action

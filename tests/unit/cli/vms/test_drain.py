@@ -27,6 +27,7 @@ def advised(typed: Type, code: str) -> list[str]:
     return re.findall("`corolistener (mirror .*?)`", remedy)[0].split()
 
 
+@pytest.mark.long
 def test_a_drain_waits_for_the_resync(typed: Type, scene: Scene) -> None:
     assert typed("plan", "--any", "1").status == 0
     assert "the writes of a would be frozen until the lost node is proven off" in typed("plan", "--lose", "n2").out
@@ -43,6 +44,7 @@ def test_a_drain_waits_for_the_resync(typed: Type, scene: Scene) -> None:
     assert typed("drain", "n1").status == 0
 
 
+@pytest.mark.long
 def test_a_host_is_needed_while_a_vm_elsewhere_works_on_its_disk(typed: Type, scene: Scene) -> None:
     scene.play("fault mirror-disk-fails n1", "advance 15s")
     assert typed("plan", "--lose", "n2").status == typed("plan", "--any", "1").status == 1

@@ -80,6 +80,7 @@ def test_the_names_are_bounded_and_the_count_is_not(typed: Type, scene: Scene) -
     assert "own04 and 20 more on n1 are not protected" in typed("status").out
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fault", "why"), [("kill n1", "absent"), ("fault hypervisor-stopped n1", "unlisted")])
 def test_a_node_that_cannot_list_its_vms_is_not_called_empty(
     typed: Type, scene: Scene, root: Path, fault: str, why: str

@@ -66,6 +66,7 @@ def test_a_held_node_is_an_error_and_no_advice_would_harm(story, errors):
     assert (vm["state"], vm["owed"], level_of_vm(vm)) == ("held", False, "error")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["daemon-start n2", "order n1 fence n2", "kill n2"])
 def test_the_error_ends_with_the_hold(end):
     teller = cluster("nodes 3", "daemon-kill n2", "advance 30s", end, "advance 60s")

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from corolistener.core.model.mirrors import MIRRORS_MOST, row_of
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
@@ -181,6 +183,7 @@ def test_a_growth_does_not_wait_for_the_reading_of_a_source():
     assert devices[2].volume.serial == 1
 
 
+@pytest.mark.long
 def test_a_lost_growth_goes_with_the_discarded_copy():
     cluster = Cluster(*VM, "kill n2", "advance 100s", "mirror n1 grow web size=2G", "advance 5s", "kill n1", "power n2")
     cluster.play("advance 70s", "recover n2 without n1", "advance 20s", "power n1", "advance 15s")

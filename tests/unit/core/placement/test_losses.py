@@ -92,6 +92,7 @@ def counterexample(layout: Layout, count: int) -> list[Obstacle] | None:
     return None
 
 
+@pytest.mark.long
 def test_the_count_never_says_yes_too_often() -> None:
     proofs = Counter()
     for seed in range(1500):
@@ -102,6 +103,7 @@ def test_the_count_never_says_yes_too_often() -> None:
     assert min(proofs[count] for count in range(4)) > 50
 
 
+@pytest.mark.long
 def test_the_search_agrees_with_the_reference() -> None:
     met, beyond_the_count = set(), 0
     for seed in range(300):

@@ -81,6 +81,7 @@ def test_only_a_user_migrates_it_there(cluster) -> None:
     assert not inputs.why_vm_does_not_fit(s, inputs.vm_with_migration_needs(s, row, by_user=True), N2)
 
 
+@pytest.mark.long
 def test_the_shutdown_of_its_host_stops_and_boots_it(cluster) -> None:
     teller = cluster(NEW, OLD, OLD)
     teller.play(["order n2 move web n2", "settle"])

@@ -63,6 +63,7 @@ def test_a_definition_that_cannot_be_kept_is_reported_to_all() -> None:
         assert seen["definition"], "the previous definition is kept"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("before", [[], ["vm create a on n2", "settle", "vm stop a", "settle"]], ids=["new", "shut-down"])
 def test_a_vm_that_is_started_without_a_lease_is_told_until_it_is_adopted(before: list[str]) -> None:
     """A VM started without a lease is suspended, and writing its label fails. It is logged as waiting until it is adopted."""

@@ -189,6 +189,7 @@ def test_a_trap_where_the_temporary_file_goes_catches_nobody(here: Here, tmp_pat
     assert not here.path.is_symlink()
 
 
+@pytest.mark.long
 def test_a_reader_never_sees_half_a_file(here: Here) -> None:
     """One thread reads all the time while versions change: the file always exists and is always complete."""
     whole = {conf(version, more="# a long file\n" * version * 50) for version in range(6, 36)} | {conf(5)}

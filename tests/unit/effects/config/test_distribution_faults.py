@@ -65,6 +65,7 @@ def assert_whole(directory: Path, allowed: set[bytes]) -> None:
     assert kept.get("corosync.conf.5", OLD) == OLD
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", WORKS)
 def test_killed_anywhere_leaves_a_whole_file_and_the_next_run_finishes(tmp_path: Path, name: str) -> None:
     work, allowed = WORKS[name]

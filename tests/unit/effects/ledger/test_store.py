@@ -92,6 +92,7 @@ def test_a_change_replaces_rows_of_the_same_name_and_takes_out_what_is_forgotten
 CHANGES = st.lists(st.tuples(ROWS, st.booleans(), VERSIONS, st.booleans()), min_size=1, max_size=6)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(CHANGES)
 @example([(Rows(panic=Panic("a")), False, at(0), True), (Rows(panic=Panic("b"), calm=True), False, at(1), False)])
@@ -152,6 +153,7 @@ def generation(index: int) -> Rows:
     return Rows(placed=rows, known=FULL.known, panic=Panic(str(index)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kills", few((3, 12)))
 def test_a_process_killed_in_the_middle_of_writing_leaves_one_version_whole(tmp_path: Path, kills: int) -> None:
     dice, least = random.Random(7), 0

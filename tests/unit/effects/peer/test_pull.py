@@ -350,6 +350,7 @@ def test_a_full_disk_is_the_world_s_and_the_file_stays(tmp_path: Path) -> None:
     in_mounts_of_its_own(full)
 
 
+@pytest.mark.long
 def test_the_answers_of_a_hundred_nodes_are_one_decision(asking: Asking, monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = 100
     monkeypatch.setattr("corolistener.effects.peer.pull_server.CLIENT_S", 100)  # all servers share this process's one thread

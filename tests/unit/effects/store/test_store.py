@@ -498,6 +498,7 @@ for turn in range(int(sys.argv[1])):
 """Starts writers, and kills each of them after a random time. Every eighth time starts when the test has seen a new writer."""
 
 
+@pytest.mark.long
 def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing(server: Server, tmp_path: Path) -> None:
     """Writers are killed at random points: while creating the schema, committing, or moving events between the databases."""
     url, path = emptied(server), str(tmp_path / "store.db")

@@ -93,6 +93,7 @@ def test_status_and_check_show_the_stage(typed, root):
             assert [each["level"] for each in json.loads(typed("check", "--json").out) if each["topic"] == "xapi"] == [level]
 
 
+@pytest.mark.long
 def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_no_room(typed, root):
     (root / "corosync.conf").write_text(CONF % (3, 99))
     with simulated(str(root / "run"), "nodes 4 xapi no-cloud keep disk arbiter", "vms watchdog=10s", "boot", "settle") as scene:

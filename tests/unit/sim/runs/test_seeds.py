@@ -27,6 +27,7 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
     return [(now, node, repr(what)) for now, node, what in played.world.told]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play_plan(_drawn(seed)), play_plan(_drawn(seed))
@@ -36,6 +37,7 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     assert _heard(first) != _heard(play_plan(_drawn(seed + 1000)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_part_of_the_faults_is_the_same_run_every_time(seed: int) -> None:
     plan = _drawn(seed)
@@ -43,6 +45,7 @@ def test_a_part_of_the_faults_is_the_same_run_every_time(seed: int) -> None:
     assert _heard(play_plan(part)) == _heard(play_plan(part))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
@@ -126,6 +129,7 @@ def _sabotaged(monkeypatch: pytest.MonkeyPatch) -> Plan:
     return next(plan for seed in range(100) if play_plan(plan := draw_plan(seed, (3, 3), 20_000)).violation is not None)
 
 
+@pytest.mark.long
 def test_a_failing_seed_is_shrunk_and_its_story_fails_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
     plan = _sabotaged(monkeypatch)
     short, violation = shrink(plan)

@@ -21,6 +21,7 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
     return [(now, node, repr(what)) for now, node, what in played.world.told]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play_plan(_drawn(seed)), play_plan(_drawn(seed))
@@ -30,6 +31,7 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     assert first.world.vm_world.executions.past == second.world.vm_world.executions.past
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
@@ -39,6 +41,7 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     assert _heard(played) == [(now, node, repr(what)) for now, node, what in teller.w.told]
 
 
+@pytest.mark.long
 def test_all_faults_and_conditions_are_drawn() -> None:
     drawn = [each for seed in range(80) for each in _drawn(seed).entries]
     drawn += [each for name in aimed.AIMS for seed in range(400) for each in aimed.draw(name, seed).entries]
