@@ -102,7 +102,7 @@ GUESTS = {
 }
 
 
-def few(values: Iterable[object], count: int = 1) -> list[object]:
+def first_in_gate(values: Iterable[object], count: int = 1) -> list[object]:
     """Return parameters that repeat one test, such as seeds. The gate runs only the first `count`."""
     return [pytest.param(value, marks=[pytest.mark.long] * (place >= count)) for place, value in enumerate(values)]
 

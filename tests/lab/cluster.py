@@ -29,13 +29,34 @@ from lab.machine import CHECKOUT, LIMIT_S, NAMESPACES, Init, LabError, Machine
 from lab.node import Membership, Node, daemon_argv
 from lab.texts import CLOUD_IP, CLOUD_IP6, NETWORK, NETWORK6, TUNED, plain_conf, seed_conf
 from lab.vm_witness import VmWitness
-from lab.waiting import live, stays, tails, wait_for
+from lab.waiting import assert_stays, live, tails, wait_for
 from lab.witness import Witness
 
 __all__ = [
-    "CHECKOUT", "CLOUD_IP", "CLOUD_IP6", "NETWORK", "NETWORK6", "SEED", "TUNED",
-    "Cluster", "LabError", "Machine", "Membership", "Node", "VmWitness", "Witness",
-    "before_down", "cannot", "daemon_argv", "in_parallel", "live", "plain_conf", "seed_conf", "stays", "sweep", "tails",
+    "CHECKOUT",
+    "CLOUD_IP",
+    "CLOUD_IP6",
+    "NETWORK",
+    "NETWORK6",
+    "SEED",
+    "TUNED",
+    "Cluster",
+    "LabError",
+    "Machine",
+    "Membership",
+    "Node",
+    "VmWitness",
+    "Witness",
+    "assert_stays",
+    "before_down",
+    "cannot",
+    "daemon_argv",
+    "in_parallel",
+    "live",
+    "plain_conf",
+    "seed_conf",
+    "sweep",
+    "tails",
     "wait_for",
 ]  # fmt: skip
 

@@ -73,7 +73,7 @@ def sql(node: Machine, command: str, check: bool = True) -> str:
     return node.run(["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", *psql], check=check).stdout.strip()
 
 
-def count(node: Machine, table: str = "rows") -> str:
+def count_rows(node: Machine, table: str = "rows") -> str:
     return sql(node, f"select count(*) from {table}", check=False)
 
 

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from lab import qdevice
-from lab.cluster import Cluster, Conf, Node, plain_conf, stays, wait_for
-from lab.stories import everything, master_is, nothing, status
+from lab.cluster import Cluster, Conf, Node, assert_stays, plain_conf, wait_for
+from lab.stories import everything, holds_nothing, master_is, status
 from lab.vm_stories import Vms, vms
 
 TIMERS = {"token": 1000, "coefficient": 0}
@@ -64,8 +64,8 @@ def only_waits(made: Vms, node: Node, *names: str, seconds: float = 8) -> None:
     """Check that a lone node takes nothing and fences no node, for longer than a slave's delay. It must say what helps."""
     calls = sum(call.by == node.nodeid for call in made.power.switches)
     wait_for(lambda: status(node).get("alone"), f"{node.name} says what it waits for")
-    stays(
-        lambda: nothing(node) and not any(node.name in made.witness.running_on(name) for name in names),
+    assert_stays(
+        lambda: holds_nothing(node) and not any(node.name in made.witness.running_on(name) for name in names),
         f"{node.name} takes nothing",
         seconds,
         every=0.3,

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from lab.cluster import Node, stays
+from lab.cluster import Node, assert_stays
 from lab.vm_stories import QUICK
 
 TIMERS = {"token": 3000, "coefficient": 0, "knet_ping_interval": 500, "knet_ping_timeout": 2000}
@@ -23,4 +23,4 @@ def unharmed(before: Mapping[Node, Mapping[str, int]], seconds: float) -> None:
     def whole() -> bool:
         return all(node.on and had.items() <= node.hypervisor.processes().items() for node, had in before.items())
 
-    stays(whole, "no node is reset or switched off, and no VM is destroyed", seconds, every=0.5)
+    assert_stays(whole, "no node is reset or switched off, and no VM is destroyed", seconds, every=0.5)

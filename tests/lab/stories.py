@@ -40,7 +40,7 @@ def holds(node: Node, ip: str = CLOUD_IP) -> tuple[bool, bool, bool]:
     return (node.on and node.holds(ip), bool(node.lock_files()), node.service_running())
 
 
-def nothing(node: Node) -> bool:
+def holds_nothing(node: Node) -> bool:
     return not any(holds(node))
 
 
@@ -55,14 +55,14 @@ def master_is(cluster: Cluster, node: Node, among: Iterable[Node] | None = None,
     def so() -> bool:
         return (
             everything(node)
-            and all(nothing(each) for each in asked if each is not node)
+            and all(holds_nothing(each) for each in asked if each is not node)
             and all(status(each).get("master") == node.nodeid for each in asked)
         )
 
     wait_for(so, f"{node.name} is master, with everything, and alone in it", limit, every=0.1)
 
 
-def settled(cluster: Cluster, node: Node, among: Sequence[Node] | None = None, limit: float = LIMIT_S) -> None:
+def await_settled(cluster: Cluster, node: Node, among: Sequence[Node] | None = None, limit: float = LIMIT_S) -> None:
     """Wait for `master_is`, and until no work is left: the configuration is the same everywhere, and every node is eligible."""
     asked = list(among if among is not None else [each for each in cluster.nodes if each.on])
     master_is(cluster, node, asked, limit)
@@ -128,7 +128,7 @@ def put(node: Node, data: bytes | str, path: str = "/tmp/new.conf") -> str:
     return path
 
 
-def refused(node: Node, *words: str, status: int = 1, user: str = "", timeout: float = LIMIT_S) -> str:
+def assert_refused(node: Node, *words: str, status: int = 1, user: str = "", timeout: float = LIMIT_S) -> str:
     """Run `corolistener WORDS`, which must fail with this exit status and one line on stderr. Return the line.
 
     `user`: run it as this user, not as root.

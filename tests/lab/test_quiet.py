@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.install.test_everyday import INIT, reboot, shell
+from lab.install.test_everyday import INIT, reboot, shell_on
 from lab.install.test_package import install
 from lab.quiet import expecting
 from lab.stories import CALM, noted
@@ -34,7 +34,7 @@ def test_a_story_without_a_log_proves_nothing():
 def test_a_warning_on_a_host_outlasts_a_purge_and_a_reboot(rack, package):
     (host,) = rack.add_hosts(1, "vms")
     install(host, package)
-    sh = shell(host)
+    sh = shell_on(host)
     sh(f"corolistener {INIT}")
     wait_for(lambda: "hypervisor-connected" in host.journal(), "the daemon is connected")
     sh("systemctl restart libvirtd")

@@ -189,6 +189,6 @@ def vms(nodes: int = 3, verdict: bool = True, **options: Any) -> Iterator[Vms]:
     made.down(verdict)
 
 
-def checked(node: Node) -> list[str]:
+def lines_of_check(node: Node) -> list[str]:
     """Return the lines of `check`."""
     return node.cli("check", check=False).stdout.splitlines()

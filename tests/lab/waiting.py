@@ -24,7 +24,7 @@ def wait_for(condition: Callable[[], T], what: str, limit: float = LIMIT_S, ever
     raise AssertionError(f"not within {limit} s: {what}\n{tails(20)}")
 
 
-def stays(condition: Callable[[], object], what: str, seconds: float, every: float = 0.05) -> None:
+def assert_stays(condition: Callable[[], object], what: str, seconds: float, every: float = 0.05) -> None:
     """Raise AssertionError with `what` if `condition` is false at any check during `seconds`."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:

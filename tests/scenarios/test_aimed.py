@@ -1,7 +1,7 @@
 """Aimed runs (tests/searches/aimed.py): fixed seeds of each generator. `scripts/sim --aim` searches fresh ones."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches import aimed
 
 from corolistener.sim.runs import script
@@ -11,7 +11,7 @@ from .runs import passes_aimed, usual
 
 ALWAYS = usual(14)[10:]
 """The gate plays the first seed, whose runs have no outage of many minutes."""
-SEEDS = few(ALWAYS)
+SEEDS = first_in_gate(ALWAYS)
 FAILED_ONCE = {
     "a VM becomes managed on a node whose watchdog rests": ("adoption", 2000119),
     "a broken node feeds its watchdog again": ("hold", 1870196891),
@@ -37,13 +37,13 @@ def test_always(aim: str, seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few([5000000044, 5000000017, 1058, 1177, 1193, 8123456132]))
+@pytest.mark.parametrize("seed", first_in_gate([5000000044, 5000000017, 1058, 1177, 1193, 8123456132]))
 def test_failed_once_with_mirrors(seed: int) -> None:
     passes_aimed("mirror", seed, copies=False)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few([157, 53, 96, 5000000124]))
+@pytest.mark.parametrize("seed", first_in_gate([157, 53, 96, 5000000124]))
 def test_failed_once_with_virsh(seed: int) -> None:
     passes_aimed("virsh", seed)
 
@@ -54,13 +54,13 @@ def test_a_repeated_report_is_news_if_it_shows_that_an_arrival_has_run():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", few(FAILED_ONCE))
+@pytest.mark.parametrize("name", first_in_gate(FAILED_ONCE))
 def test_failed_once(name: str) -> None:
     passes_aimed(*FAILED_ONCE[name], copies=True)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("aim", few(aimed.AIMS))
+@pytest.mark.parametrize("aim", first_in_gate(aimed.AIMS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
     plan, teller = aimed.draw(aim, ALWAYS[0]), script.Teller()
     for block in script.parse(plan.format_as_story(aim)).blocks:

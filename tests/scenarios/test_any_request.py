@@ -6,7 +6,7 @@ they are in a new kind of situation, and try every request on the copy."""
 from collections.abc import Iterator
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core import invariants
 from corolistener.core.machine import Core
@@ -96,7 +96,7 @@ class Operator:
             core.reason_not_to_start(name, s.pace.last_step)
 
 
-@pytest.mark.parametrize("enough", few((80, 10**9)), ids=["some situations", "all seeds"])
+@pytest.mark.parametrize("enough", first_in_gate((80, 10**9)), ids=["some situations", "all seeds"])
 def test_every_request_in_every_situation(enough: int) -> None:
     operator = Operator()
     for seed in range(SEEDS):

@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, VmName
@@ -59,7 +59,7 @@ def live(world: World, *heartbeats_ms: int) -> None:
     world.pass_time(6000 + min(max(heartbeats_ms), 10 * min(heartbeats_ms), 15_000))
 
 
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_healthy_cluster_stays_unharmed(seed: int, tmp_path: Path) -> None:
     dice, (count, words) = Random(seed), list(CLUSTERS.values())[seed % len(CLUSTERS)]
     sync_ms = SYNC_MS if "arbiter" in words else 0

@@ -1,7 +1,7 @@
 """The copies of what belongs to a VM. The checkers see to it that no VM starts with older state than it could have."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.ledger import copies
 from corolistener.core.model import needs
@@ -20,7 +20,7 @@ def played(steps, nodes=THREE, before="settle"):
     return script.play_and_format_story(script.parse("# A VM with a TPM.\n\n" + lines.replace("; ", "\n") + "\n----\n"))
 
 
-@pytest.mark.parametrize("nodes", few([PAIR, THREE]))
+@pytest.mark.parametrize("nodes", first_in_gate([PAIR, THREE]))
 @pytest.mark.parametrize(
     "steps",
     [
@@ -47,7 +47,7 @@ def test_a_change_is_copied_while_no_decisions_are_made(halt):
 
 
 @pytest.mark.parametrize("node", ["n2", "n3"])
-@pytest.mark.parametrize("after_ms", few([800, 5, 30, 60, 100, 1600, 1650]))
+@pytest.mark.parametrize("after_ms", first_in_gate([800, 5, 30, 60, 100, 1600, 1650]))
 def test_a_daemon_crashes_during_a_move(node, after_ms):
     told = played(f"order n1 move a n3; advance {after_ms}ms; daemon-kill {node}; daemon-start {node}; advance 40s")
     assert "the copy is current" in told

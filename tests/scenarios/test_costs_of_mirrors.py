@@ -1,7 +1,7 @@
 """The judge of sequences accepts what three events can cost a mirrored pair, and nothing beside it."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches.sequences import events, play
 from searches.sequences.judge import Judge
 from searches.sequences.room import TICK_MS, Room, Timers
@@ -43,7 +43,7 @@ def begin(text: str) -> Room:
     return room
 
 
-@pytest.mark.parametrize("allowance", few(EXAMPLES), ids=lambda each: each.name)
+@pytest.mark.parametrize("allowance", first_in_gate(EXAMPLES), ids=lambda each: each.name)
 def test_a_cost_is_accepted_but_no_lost_write_or_double_run(allowance: Allowance) -> None:
     room, ending = play.told(events.read(f"pair-mirrored: {EXAMPLES[allowance]}"), DIVIDED_BY)
     assert not ending.wrong
@@ -59,7 +59,7 @@ def test_a_cost_is_accepted_but_no_lost_write_or_double_run(allowance: Allowance
     assert any("acknowledged writes" in each for each in wrong)
 
 
-@pytest.mark.parametrize("name", few(PASSING_WAITS))
+@pytest.mark.parametrize("name", first_in_gate(PASSING_WAITS))
 def test_another_wait_is_not_accepted(name: str) -> None:
     text, ms, finding = PASSING_WAITS[name]
     room = begin(text)
@@ -94,7 +94,9 @@ def test_a_guest_that_reaches_the_other_copy_must_survive_a_shutdown() -> None:
     assert "v2 has lost its memory on n2 for nothing" in room.referee.ending().wrong
 
 
-@pytest.mark.parametrize("text", few(["pair-mirrored: n2 daemon-dies", "pair-isolating: n1 dies, removed, n2 daemon-dies"]))
+@pytest.mark.parametrize(
+    "text", first_in_gate(["pair-mirrored: n2 daemon-dies", "pair-isolating: n1 dies, removed, n2 daemon-dies"])
+)
 def test_only_the_last_host_beside_qnetd_may_be_reset_for_its_daemon(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Hold, "may_feed_watchdog", lambda hold, now: False)
     room = begin(text)

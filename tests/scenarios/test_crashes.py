@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.model.edits import EditNode, PushText
 from corolistener.ids import NodeId
@@ -71,7 +71,7 @@ SITUATIONS = [_starting, _taking_over, _rewriting, _storing, _leaving, _losing_q
 
 
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda situation: situation.__name__.strip("_").replace("_", "-"))
-@pytest.mark.parametrize("every", few((5, 1)))
+@pytest.mark.parametrize("every", first_in_gate((5, 1)))
 def test_crash_between_any_two_actions(situation: Callable[[World], NodeId], every: int) -> None:
     crashes = 0
     while _crashed(situation, crashes):

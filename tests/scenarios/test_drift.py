@@ -17,7 +17,7 @@ from a crash, so both fail over.
 from dataclasses import replace
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.model.hold.drift import Drift, vm_name_tag
 from corolistener.core.placement import inputs
@@ -66,7 +66,7 @@ def fail_the_comparisons(site):
 @pytest.mark.long
 @pytest.mark.parametrize(
     "story",
-    few(
+    first_in_gate(
         [
             (PAIR, "", "daemon-kill", ["order n1 fence n2"]),
             (THREE, AGENTS, "sigstop", ["kill n2"]),
@@ -163,7 +163,7 @@ def test_a_crashed_guest_is_not_said_to_run_on_and_fails_over():
     assert site.failover_ms(2) < 15_000
 
 
-@pytest.mark.parametrize("manner", few(["", "cold"], 1))
+@pytest.mark.parametrize("manner", first_in_gate(["", "cold"], 1))
 def test_a_move_takes_no_changed_vm_from_its_held_source(manner):
     site = site_with_two()
     site.play("sigstop n2", f"order n1 move v2 n3 {manner}", "advance 18s")

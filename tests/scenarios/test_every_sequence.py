@@ -1,7 +1,7 @@
 """Every short sequence of ordinary events ends well (testing.md#the-simulator). The gate plays a slice."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches.sequences import events, play, remedies
 
 from corolistener.sim.allowances import Allowance
@@ -47,7 +47,7 @@ def wrong(endings):
     return {str(sequence): ending.wrong for sequence, ending in endings.items() if ending.wrong}
 
 
-@pytest.mark.parametrize("text", few(ONCE_WRONG, 5))
+@pytest.mark.parametrize("text", first_in_gate(ONCE_WRONG, 5))
 def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong
@@ -69,7 +69,7 @@ def test_daemons_alone_cost_nothing(text):
     assert not any(ending)
 
 
-@pytest.mark.parametrize("cluster", few(events.CLUSTERS))
+@pytest.mark.parametrize("cluster", first_in_gate(events.CLUSTERS))
 def test_a_slice(cluster):
     chosen = [each for each in events.every(cluster, 3) if events.checksum(each) % SLICE == 0 and str(each) not in UNDIVIDED]
     endings = play.endings(chosen, DIVIDED_BY, remedies.end_with_remedies)

@@ -16,7 +16,7 @@ These endings of a move still cost state:
 """
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.sim.runs import script
 from corolistener.sim.world.belongings import Belongings
@@ -134,7 +134,7 @@ def test_a_slow_resume_keeps_the_memory_although_the_source_has_left():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("events", few(["settle", "fault events-late n1"]))
+@pytest.mark.parametrize("events", first_in_gate(["settle", "fault events-late n1"]))
 def test_a_resume_that_outlasts_the_move_keeps_its_state(events):
     """The master restarts the VM. The guest still runs for a moment, and writes its TPM."""
     told = played(f"{SOURCE_LEFT}; advance 5s; show vms; works n1 vm-resume; advance 30s", before=events)

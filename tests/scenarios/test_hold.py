@@ -13,7 +13,7 @@ A hold keeps running VMs alive, and nothing more. These are its limits:
 """
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.hold import permit
 from corolistener.core.protocol.events import Outcome, Result
@@ -70,7 +70,7 @@ class Site:
         assert not self.interrupted() | self.off(), "\n".join(self.told)
 
 
-@pytest.mark.parametrize("cluster", few(CLUSTERS, 2))
+@pytest.mark.parametrize("cluster", first_in_gate(CLUSTERS, 2))
 @pytest.mark.parametrize(("fault", "repair"), [("daemon-kill", "daemon-start"), ("sigstop", "sigcont")])
 def test_the_masters_daemon_is_away_and_only_the_service_moves(cluster, fault, repair):
     site = Site(*cluster)
@@ -81,7 +81,7 @@ def test_the_masters_daemon_is_away_and_only_the_service_moves(cluster, fault, r
     site.assert_unharmed()
 
 
-@pytest.mark.parametrize("cluster", few(CLUSTERS, 2))
+@pytest.mark.parametrize("cluster", first_in_gate(CLUSTERS, 2))
 @pytest.mark.parametrize(("fault", "repair"), [("daemon-kill", "daemon-start"), ("sigstop", "sigcont")])
 def test_all_daemons_are_away_and_return_one_by_one(cluster, fault, repair):
     site = Site(*cluster)
@@ -104,8 +104,8 @@ def test_a_message_breaks_all_cores():
     site.assert_unharmed()
 
 
-@pytest.mark.parametrize("cluster", few(CLUSTERS, 2))
-@pytest.mark.parametrize("fault", few(["cut", "kill"]))
+@pytest.mark.parametrize("cluster", first_in_gate(CLUSTERS, 2))
+@pytest.mark.parametrize("fault", first_in_gate(["cut", "kill"]))
 def test_a_held_node_is_lost_and_fails_over_as_fast_as_a_dead_node_without_holds(cluster, fault):
     nodes, options = cluster
     control = Site(nodes, f"{options} hold=off")
@@ -138,7 +138,7 @@ def test_a_master_that_keeps_breaking_holds_up_no_failover():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("after", few(["4s", "20s"]))
+@pytest.mark.parametrize("after", first_in_gate(["4s", "20s"]))
 def test_the_last_working_daemon_is_stopped_for_the_repair(after):
     site = Site()
     site.play("daemon-kill n1 n2", f"advance {after}", "daemon-stop n3", "advance 80s")
@@ -251,7 +251,7 @@ def test_the_setting_limits_the_hold():
     assert site.failover_ms(3) < 20_000
 
 
-@pytest.mark.parametrize("cluster", few(CLUSTERS, 2))
+@pytest.mark.parametrize("cluster", first_in_gate(CLUSTERS, 2))
 def test_fence_ends_the_hold(cluster):
     site = Site(*cluster)
     site.play("daemon-kill n2", "advance 30s", "order n1 fence n2")

@@ -1,7 +1,7 @@
 """Commands about nodes and the cluster beside a held node, and the end of a hold that no operator has asked for."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.status.forecast import why_reset_would_harm
 
@@ -26,7 +26,7 @@ def told(site):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("fault", few(["daemon-kill", "sigstop"]))
+@pytest.mark.parametrize("fault", first_in_gate(["daemon-kill", "sigstop"]))
 @pytest.mark.parametrize("after", ["500ms", "40s"])
 def test_disarm_succeeds_only_when_the_held_node_has_stood_down(fault, after):
     site = Site(PAIR, README) if after == "40s" else Site()
@@ -66,7 +66,7 @@ def test_a_stuck_drain_resets_the_held_node_only_when_a_node_takes_its_vms():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("option", few(["nodes=n3", "memory=55G"]))
+@pytest.mark.parametrize("option", first_in_gate(["nodes=n3", "memory=55G"]))
 def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
     site = Site()
     site.play("vm create a on n1 memory=9G", "vm create b on n2 memory=12G", f"vm create bound on n3 {option}", "advance 3s")

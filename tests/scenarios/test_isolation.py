@@ -13,7 +13,7 @@ Isolation has these limits:
 from dataclasses import replace
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.hold import permit
 from corolistener.core.vms.isolation import stages
@@ -52,7 +52,7 @@ class Isolating(Hosts):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("nodes", few([PAIR, THREE]))
+@pytest.mark.parametrize("nodes", first_in_gate([PAIR, THREE]))
 def test_the_switch_is_away_for_longer_than_both_timeouts(nodes):
     hosts = Isolating(nodes)
     hosts.unplug()
@@ -65,7 +65,7 @@ def test_the_switch_is_away_for_longer_than_both_timeouts(nodes):
     assert hosts.timeout_ms(1) == 10_000
 
 
-@pytest.mark.parametrize("nodes", few([PAIR, THREE]))
+@pytest.mark.parametrize("nodes", first_in_gate([PAIR, THREE]))
 def test_a_dead_node_costs_neither_the_usual_timeout_nor_the_lease(nodes):
     hosts = Isolating(nodes)
     hosts.play("kill n2", "advance 25s")

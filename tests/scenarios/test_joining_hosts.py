@@ -1,7 +1,7 @@
 """A host joins with a running VM that an old row places elsewhere (safety rule 56)."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.model import needs
 from corolistener.core.model.migration.belongings import copy_of
@@ -51,8 +51,8 @@ def assert_taken(teller, found):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("how", few(["joins-booted", "joins"]))
-@pytest.mark.parametrize("before", few(ROWS, 3))
+@pytest.mark.parametrize("how", first_in_gate(["joins-booted", "joins"]))
+@pytest.mark.parametrize("before", first_in_gate(ROWS, 3))
 def test_the_guest_goes_on_and_fails_over_as_it_was_found(before, how):
     teller = new_host(ROWS[before], how)
     found = instance(teller)

@@ -1,13 +1,13 @@
 """Tests that a ledger of any size opens, and that no node loses its lease during the transfer."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches.large import opened, opens_within, started
 
 from corolistener.core.protocol.log_codes import Note, NoteCode
 
 
-@pytest.mark.parametrize("vms", few((40, 4_200, 10_000)))
+@pytest.mark.parametrize("vms", first_in_gate((40, 4_200, 10_000)))
 def test_opens_where_one_node_was_away(vms: int) -> None:
     world = started(vms)
     assert opens_within(world) is not None

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 from bench import swarm
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.membership import scope
 from corolistener.core.membership.group import Group
@@ -194,7 +194,7 @@ def eager(monkeypatch: pytest.MonkeyPatch):
 
 
 @pytest.mark.parametrize("aim", ["adoption", "migration", "restart"])
-@pytest.mark.parametrize("seed", few(range(3)))
+@pytest.mark.parametrize("seed", first_in_gate(range(3)))
 def test_aimed_runs(aim: str, seed: int, eager: None) -> None:
     passes_aimed(aim, seed)
 

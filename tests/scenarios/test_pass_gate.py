@@ -4,7 +4,7 @@ The core relies on this: between passes only heartbeats and watchdog feeding con
 """
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core import pass_gate
 from corolistener.core.protocol.events import Finished
@@ -23,7 +23,7 @@ def repeated(seed: int, vms: int) -> Played:
 
 @pytest.mark.long
 @pytest.mark.parametrize("vms", [0, 8])
-@pytest.mark.parametrize("seeds", few((1, 4)))
+@pytest.mark.parametrize("seeds", first_in_gate((1, 4)))
 def test_a_skipped_pass_had_nothing_to_do(vms: int, seeds: int) -> None:
     found = 0
     for seed in range(seeds):

@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.protocol.actions import ShutDownVm, StartVm, SuspendVm
 from corolistener.core.vms import departure
@@ -44,13 +44,13 @@ def shut_down(seed: int, nodes: int, leaving: int) -> list[object]:
 
 
 @pytest.mark.parametrize(("nodes", "leaving"), [(3, 1), (5, 2)])
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_the_vms_of_a_minority_keep_running(seed: int, nodes: int, leaving: int) -> None:
     assert not [each for each in shut_down(seed, nodes, leaving) if isinstance(each, StartVm | SuspendVm | ShutDownVm)]
 
 
 @pytest.mark.parametrize("nodes", [3, 5])
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_all_guests_shut_down_if_all_hosts_do(seed: int, nodes: int) -> None:
     actions = shut_down(seed, nodes, nodes)
     assert not [each for each in actions if isinstance(each, StartVm | SuspendVm)]
@@ -65,14 +65,14 @@ def test_all_guests_shut_down_if_all_hosts_do(seed: int, nodes: int) -> None:
     ],
     ids=["daemon just restarted", "libvirtd restarts"],
 )
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: list[str]) -> None:
     lines = cluster(seed, 3).play([*commands, "advance 20s"])
     assert not [line for line in lines if "StartVm" in line or "ShutDownVm" in line]
     assert [line for line in lines if "vm-moved vm=v2" in line]
 
 
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """This holds only with timely events. Late ones can cost a reboot.
 

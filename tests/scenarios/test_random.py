@@ -7,12 +7,12 @@ and the cluster must settle. `scripts/sim` plays many seeds; `corolistener simul
 """
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from .runs import passes, usual
 
 ALWAYS = (600088, 600181, 2980212322, *usual(12))
-SEEDS = few(ALWAYS, 4)
+SEEDS = first_in_gate(ALWAYS, 4)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

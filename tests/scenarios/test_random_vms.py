@@ -3,14 +3,14 @@
 from dataclasses import replace
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.sim.runs.seeds import draw_plan, play_plan, with_defaults
 
 from .runs import passes, usual
 
 ALWAYS = (500008, *usual(8))
-SEEDS = few(ALWAYS, 3)
+SEEDS = first_in_gate(ALWAYS, 3)
 LARGE = usual(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 VMS = 8
@@ -43,19 +43,19 @@ def test_a_master_without_a_ledger_hears_of_a_vm() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("place", few(range(2)))
+@pytest.mark.parametrize("place", first_in_gate(range(2)))
 def test_with_a_disk(place: int) -> None:
     passes([seed for seed in usual(40)[24:] if draw_plan(seed, vms=VMS).options.disk][place], VMS)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(LARGE))
+@pytest.mark.parametrize("seed", first_in_gate(LARGE))
 def test_large(seed: int) -> None:
     passes(seed, 60, (3, 9))
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few((4, 5, 10)))  # in these runs, nodes with VMs stay away until their proof
+@pytest.mark.parametrize("seed", first_in_gate((4, 5, 10)))  # in these runs, nodes with VMs stay away until their proof
 def test_a_careless_manager_relocates(seed: int) -> None:
     plan = with_defaults(draw_plan(seed, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=True)
@@ -64,7 +64,7 @@ def test_a_careless_manager_relocates(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("relocates", few([False, True]))
+@pytest.mark.parametrize("relocates", first_in_gate([False, True]))
 def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
     plan = with_defaults(draw_plan(4, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=relocates, told=True)

@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.ledger import settings_row
 from corolistener.core.model.config import ConfigId
@@ -16,7 +16,7 @@ CERTAIN = ("refused", "conflict", "no-master")
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(range(6)))
+@pytest.mark.parametrize("seed", first_in_gate(range(6)))
 def test_a_change_applies_to_all_nodes_or_to_none(seed):
     dice, teller = Random(seed), Teller()
     teller.play([f"nodes {dice.choice((3, 4, 5))} seed={seed}", "boot", "settle"])

@@ -1,7 +1,7 @@
 """Outages of the network in xapi mode, with xapi's timeout of 30 s. The checkers for harm and for xapi judge on the way."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.core.fencing import schedule
 from corolistener.core.protocol.actions import StoreCheckpoint
@@ -40,14 +40,14 @@ def announced(world):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", few(list(POOLS), 2))
+@pytest.mark.parametrize("name", first_in_gate(list(POOLS), 2))
 def test_an_outage_that_is_shorter_than_the_timeout_costs_nothing(name):
     hosts, vms, cut = POOLS[name]
     world = played(hosts, vms, f"{cut}; advance 26s; heal; advance 15s")
     assert live(world) == {node: list(world.machines) for node in world.machines}
 
 
-@pytest.mark.parametrize("name", few(list(POOLS)[1:], 0))
+@pytest.mark.parametrize("name", first_in_gate(list(POOLS)[1:], 0))
 def test_after_the_timeout_one_side_goes_on(name):
     hosts, vms, cut = POOLS[name]
     world = played(hosts, vms, f"{cut}; advance 45s")
@@ -83,7 +83,7 @@ SABOTAGES = {
 }
 
 
-@pytest.mark.parametrize("name", few(list(SABOTAGES), 1))
+@pytest.mark.parametrize("name", first_in_gate(list(SABOTAGES), 1))
 def test_the_checker_for_harm_notices_an_early_loss(name, monkeypatch):
     monkeypatch.setattr(*SABOTAGES[name])
     hosts, vms, cut = POOLS[name]

@@ -4,7 +4,7 @@ import os
 from random import Random
 
 import pytest
-from gate import few
+from gate import first_in_gate
 
 from corolistener.sim.runs.script import Teller
 
@@ -30,7 +30,7 @@ def commands(seed):
     yield from ("advance 15s", "xapi stop", "advance 16s", "xapi start", "advance 20s")
 
 
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_random_calls_and_faults(seed):
     teller = Teller()
     teller.play(list(commands(seed)))

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lab.cluster import CHECKOUT, Cluster, Node
-from lab.stories import CALM, noted, settled
+from lab.stories import CALM, await_settled, noted
 
 from bench.figures import Figure
 
@@ -77,7 +77,7 @@ def figures(rounds: int, quick: bool, progress: Callable[[str], None]) -> list[F
         cluster.start_corosync()
         cluster.wait_quorate()
         cluster.start_daemons()
-        settled(cluster, cluster.node(1))
+        await_settled(cluster, cluster.node(1))
         found = measured(cluster, rounds, quick, progress)
         assert not any(noted(node, "lease-ended") for node in cluster.nodes), "a lease has ended"
         return found

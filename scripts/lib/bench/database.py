@@ -13,7 +13,7 @@ from lab.agents import Power
 from lab.cluster import CHECKOUT, SEED, Cluster, Node, wait_for
 from lab.database import test_systemd
 from lab.debian_postgres import LIMIT_S, sql
-from lab.stories import QUICK, noted, settled
+from lab.stories import QUICK, await_settled, noted
 
 from bench import stamps
 from bench.figures import Figure
@@ -43,7 +43,7 @@ def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
         cluster.start_daemons()
         for number in range(1, rounds + 1):
             postgres.follow(cluster, master)
-            settled(cluster, master, cluster.nodes)
+            await_settled(cluster, master, cluster.nodes)
             master = _kill(cluster, master)
             found.append(_times(master))
             progress(f"database {number}/{rounds}: writable after {found[-1][0]:.0f} ms")
@@ -76,7 +76,7 @@ def _kill(cluster: Cluster, master: Node) -> Node:
     before = {node: len(noted(node, "service-started")) for node in cluster.others(master)}
     master.power_off()
     [new] = wait_for(lambda: [n for n in before if noted(n, "service-started")[before[n] :]], "a takeover", every=0.5)
-    settled(cluster, new, list(before))
+    await_settled(cluster, new, list(before))
     wait_for(lambda: master.on, "the agent has switched the node on")
     master.start_all()
     return new

@@ -15,7 +15,7 @@ from corolistener import client
 from corolistener.client import Client, ClientError, Event, Message, RequestRefused, aio
 from lab.cluster import CHECKOUT, Cluster, Node, wait_for
 from lab.conftest import MakeCluster, raise_cluster
-from lab.stories import CALM, FENCING, PATIENT, QUICK, noted, settled
+from lab.stories import CALM, FENCING, PATIENT, QUICK, await_settled, noted
 
 LIMIT_S = 90
 MANUAL = (CHECKOUT / "docs/reference/client.md").read_text()
@@ -36,7 +36,7 @@ def calm(machine_can: None) -> Iterator[Cluster]:
     """Three nodes that stay in their ring."""
     cluster = raise_cluster(True, True, settings={"fencing": PATIENT, "control": {"group": "nogroup"}}, **CALM)
     try:
-        settled(cluster, cluster.node(1))
+        await_settled(cluster, cluster.node(1))
         yield cluster
     finally:
         cluster.down()
@@ -191,7 +191,7 @@ def test_a_restarted_daemon_learns_ports_and_barriers(calm: Cluster, connect: Co
         waiting = pool.submit(reach, connect(n1), "late", 2)
         await_waiter(one, "late")
         n3.start_daemon()
-        settled(calm, n1)
+        await_settled(calm, n1)
         assert connect(n3).listeners(24) == [1]
         assert reach(connect(n3), "late", 2) == waiting.result() == [1, 3]
     assert not {"STATECHANGE", "MASTER"} & {event.kind for event in [*seen, *one.events(0)]}
@@ -213,7 +213,7 @@ def test_admin_calls(calm: Cluster, connect: Connect) -> None:
         assert "a backup runs" in str(leaving.exception())
         until(voter, "SHUTDOWN_CANCELLED")
         until(voter, "CONFIG_UPDATE", version=admin.set_votes("n3", 2))
-        settled(calm, n1)
+        await_settled(calm, n1)
         assert admin.set_votes(3, 1) <= admin.set_expected(3)
         with pytest.raises(RequestRefused, match="version"):
             admin.reload()
@@ -222,7 +222,7 @@ def test_admin_calls(calm: Cluster, connect: Connect) -> None:
 def test_a_master_is_cut_off_returns_and_loses_its_corosync(make_cluster: MakeCluster, connect: Connect) -> None:
     cluster = make_cluster(daemons=True, settings={**FENCING, **KEEP}, **QUICK)
     n1, n2, n3 = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     script = n3.path("/etc/corolistener/notify.d/10-members")
     script.parent.mkdir(mode=0o755)
     script.write_text(re.findall(r"```sh\n([^`]*)```", MANUAL)[0])
@@ -252,7 +252,7 @@ def test_a_master_is_cut_off_returns_and_loses_its_corosync(make_cluster: MakeCl
     assert "MESSAGE" not in [event.kind for event in until(two, "PORTOPENED", node=1)]
     with suppress(RequestRefused):
         one.flush()
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     list(one.events(0))
     with client.connect_admin(run_dir(n2), LIMIT_S) as admin:
         admin.kill("n1")
@@ -265,7 +265,7 @@ def test_a_master_is_cut_off_returns_and_loses_its_corosync(make_cluster: MakeCl
     n1.start_corosync()
     until(two, "PORTCLOSED", node=1)
     until(two, "PORTOPENED", node=1)
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     two.send(30, b"again")
     until(one, "MESSAGE", data=b"again")
     n3.pause_daemon()  # it stays in the CPG group

@@ -10,7 +10,7 @@ from typing import Any
 from lab.conftest import MakeCluster
 from lab.machine import CHECKOUT
 from lab.node import Node
-from lab.stories import CALM, FENCING, PATIENT, noted, refused, settled
+from lab.stories import CALM, FENCING, PATIENT, assert_refused, await_settled, noted
 from lab.waiting import wait_for
 
 STORE = "/var/lib/corolistener/store.db"
@@ -33,7 +33,7 @@ def stored(node: Node) -> list[tuple[str, str]]:
 def test_everything_that_is_logged_is_an_event(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM)
     node = cluster.nodes[0]
-    settled(cluster, node)
+    await_settled(cluster, node)
     wait_for(lambda: node.path(STORE).exists() and sorted(stored(node)) == sorted(logged(node)), "the store has the whole log")
     (role,) = events(node, "--code", "role")
     assert (role["fields"]["role"], role["ring"]) == ("master", role["fields"]["ring"])
@@ -41,7 +41,7 @@ def test_everything_that_is_logged_is_an_event(make_cluster: MakeCluster) -> Non
     node.path("/etc/corolistener/second.toml").write_text(
         second if "[paths]" in second else f'{second}\n[paths]\nrun = "/run/second"'
     )
-    assert "another daemon uses it" in refused(node, "--config", "/etc/corolistener/second.toml", "run")
+    assert "another daemon uses it" in assert_refused(node, "--config", "/etc/corolistener/second.toml", "run")
     assert len(noted(node, "started")) == 1
     saved = [node.cli("journal", "save", option).stdout.strip() for option in ("--redact", "--no-redact")]
     listed = json.loads(node.cli("journal", "list", "--json").stdout)["journals"]
@@ -52,7 +52,7 @@ def test_everything_that_is_logged_is_an_event(make_cluster: MakeCluster) -> Non
     node.kill_daemon()
     wait_for(lambda: node.exits("daemon"), "it has ended")
     node.start_daemon()
-    settled(cluster, node)
+    await_settled(cluster, node)
     wait_for(lambda: sorted(stored(node)) == sorted(logged(node)), "the next daemon has opened the store")
     node.stop_daemon()
     assert sorted(stored(node)) == sorted(logged(node)), "without a daemon, and with its last line"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from lab import receivers
 from lab.cluster import wait_for
-from lab.stories import master_is, noted, settled
+from lab.stories import await_settled, master_is, noted
 
 INBOX, TOKEN = "/var/log", "hook-s3cret"
 NOTIFY = {"mail": "ops@example.org", "webhook": f"http://127.0.0.1:8080/{TOKEN}/200"}
@@ -54,7 +54,7 @@ def test_a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing(make_clu
     for node in cluster.nodes:
         node.path(f"{INBOX}/hang").touch()
     cluster.start_daemons()
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     n1.power_off()
     master_is(cluster, n2)
     mail, first = await_one(cluster, "mail", "over after"), await_one(cluster, "http", "over after")
@@ -94,7 +94,7 @@ def test_a_failed_delivery_shows_in_check_and_is_repeated_without_a_store(make_c
     cluster = make_cluster(nodes=3, token=2000, settings={"store": {"url": "off"}})
     n1, n2, n3 = cluster.nodes
     cluster.start_daemons()
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     n2.cli("settings", "set", "notify.mail=ops@example.org", "notify.delay_s=3")
     n2.cli("settings", "set", "notify.webhook=-", input=NOTIFY["webhook"])
     assert TOKEN not in n1.cli("settings", "show").stdout + n1.cli("settings", "diff").stdout

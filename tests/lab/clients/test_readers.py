@@ -8,7 +8,7 @@ from pathlib import Path
 from lab.cluster import CHECKOUT, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.machine import Entered
-from lab.stories import CALM, FENCING, everything, noted, settled, status
+from lab.stories import CALM, FENCING, await_settled, everything, noted, status
 
 CROWD = """
 import socket, sys, time
@@ -64,7 +64,7 @@ def test_readers_take_nothing_from_the_decision(make_cluster: MakeCluster) -> No
     """60 connections that ask, 40 that never read, 1,400 idle ones, on the master. Each kind alone used to do harm."""
     cluster = make_cluster(daemons=True, settings={**FENCING, "control": {"group": "nogroup"}}, **CALM)
     n1 = cluster.node(1)
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     before = resident_mib(n1)
     crowds = [crowd(n1, 60, 1, True), crowd(n1, 40, 20, False), crowd(n1, 700, 0, False), crowd(n1, 700, 0, False)]
     wait_for(lambda: noted(n1, "control-full"), "their places are taken", 120)
@@ -84,4 +84,4 @@ def test_readers_take_nothing_from_the_decision(make_cluster: MakeCluster) -> No
     for each in crowds:
         each.kill()
         each.wait()
-    settled(cluster, n1)
+    await_settled(cluster, n1)

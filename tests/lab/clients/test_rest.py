@@ -7,7 +7,7 @@ from pathlib import Path
 from lab.clients.test_notifications import NOTIFY, listen
 from lab.node import daemon_argv
 from lab.stories import CALM, noted
-from lab.vm_stories import checked, vms
+from lab.vm_stories import lines_of_check, vms
 from lab.waiting import wait_for
 
 
@@ -28,7 +28,7 @@ def test_the_command_from_check_lets_the_token_rest(make_cluster, monkeypatch):
     cluster.start_daemons()
     n1, n2 = cluster.nodes
     wait_for(lambda: all(noted(node, "master") for node in cluster.nodes), "there is a master")
-    (line,) = wait_for(lambda: [each for each in checked(n1) if "seqno_unchanged_const" in each], "check names the line")
+    (line,) = wait_for(lambda: [each for each in lines_of_check(n1) if "seqno_unchanged_const" in each], "check names the line")
     assert line.startswith("note")
     assert "seqno" not in n1.corosync_conf
     before = rounds_for_each_message(n2)
@@ -36,7 +36,7 @@ def test_the_command_from_check_lets_the_token_rest(make_cluster, monkeypatch):
     n1.run(["sh", "-c", command])
     assert "seqno_unchanged_const: 3" in n2.corosync_conf
     assert rounds_for_each_message(n2) < before / 2
-    assert not [each for each in checked(n1) if "seqno_unchanged_const" in each]
+    assert not [each for each in lines_of_check(n1) if "seqno_unchanged_const" in each]
 
 
 def further_arenas(pid):

@@ -15,7 +15,7 @@ from lab.cluster import Cluster, Node, daemon_argv
 from lab.conftest import raise_cluster
 from lab.machine import LIMIT_S
 from lab.probe_bindings import probes
-from lab.stories import CALM, FENCING, noted, nothing, refused, settled, status
+from lab.stories import CALM, FENCING, assert_refused, await_settled, holds_nothing, noted, status
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -41,7 +41,7 @@ def master(cluster: Cluster) -> Node:
         node.start_corosync(wait=True)
     if node.pid("daemon") is None:
         node.start_daemon()
-    settled(cluster, node)
+    await_settled(cluster, node)
     corosync_waits(node, PATIENT_MS)
     return node
 
@@ -73,7 +73,7 @@ def ends(command: Any, ok: bool) -> str:
 def has_left(node: Node) -> None:
     """Wait until both programs have ended. The others must have got a farewell, and never a loss."""
     wait_for(lambda: node.pid("daemon") is None and node.pid("corosync") is None, "daemon and corosync have ended")
-    assert nothing(node)
+    assert holds_nothing(node)
     other = node.cluster.node(2)
     wait_for(lambda: '"leave_reason": "farewell"' in other.cli("nodes", "--json").stdout, "the farewell has arrived")
     assert not noted(other, "left", node=node.nodeid)
@@ -86,7 +86,7 @@ def test_a_second_yes_does_not_count_and_a_late_voter_may_refuse(master: Node, d
         assert not event(eager, "TRY_SHUTDOWN").forced
         assert [eager.request("reply-shutdown", {"yes": True})["counted"] for _ in range(2)] == [True, False]
         assert status(master)["info"]["flags"] == ["shutdown"]
-        assert "has begun already" in refused(master, "leave")
+        assert "has begun already" in assert_refused(master, "leave")
         ends(begin(master, "cfgtool"), ok=False)
         with voter(master, "backup") as late:
             event(late, "TRY_SHUTDOWN")
@@ -146,7 +146,7 @@ def test_force_asks_but_does_not_obey(master: Node, door: str) -> None:
 def test_the_commands_timeout_withdraws_the_request(master: Node) -> None:
     master.cli("debug", "daemon", "debug")
     with voter(master, "slow") as slow:
-        assert "not done after 3 s" in refused(master, "leave", "--timeout", "3", status=EX_NOT_YET)
+        assert "not done after 3 s" in assert_refused(master, "leave", "--timeout", "3", status=EX_NOT_YET)
         event(slow, "SHUTDOWN_CANCELLED")
     wait_for(lambda: "SHUTDOWN_CANCELLED" in "".join(noted(master, "event-published")), "the debug log has the event")
     assert status(master)["acting"]
@@ -159,7 +159,7 @@ def test_sigterm_during_the_vote_ends_only_the_daemon(master: Node) -> None:
         master.send("daemon", signal.SIGTERM)
         assert "Traceback" not in ends(command, ok=False)
     assert wait_for(lambda: master.exits("daemon"), "the daemon has ended") == [0]
-    assert nothing(master)
+    assert holds_nothing(master)
     assert master.quorate()
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from corolistener import client
 from lab.cluster import CHECKOUT, Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import FENCING, QUICK, settled
+from lab.stories import FENCING, QUICK, await_settled
 
 STOPPING = """
 import runpy, sys, time
@@ -52,7 +52,7 @@ class Program:
 
 def test_all_nodes_have_the_same_volumes_whichever_program_is_lost_at_whichever_step(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings={**FENCING, "cluster": {"on_takeover": "keep"}}, **QUICK)
-    settled(cluster, cluster.node(1))
+    await_settled(cluster, cluster.node(1))
     programs = {node.nodeid: Program(node) for node in cluster.nodes[:2]}
     await_listeners(cluster, [1, 2])
     programs[1].create("early")

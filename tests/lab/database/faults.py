@@ -18,7 +18,7 @@ from lab import debian_postgres as debian
 from lab.agents import PASSWORD, Power, agent
 from lab.cluster import Cluster, Node, wait_for
 from lab.debian_postgres import DATA, LIMIT_S, sql
-from lab.stories import CALM, settled, status
+from lab.stories import CALM, await_settled, status
 from lab.texts import CLOUD_IP
 
 # A commit whose wait for the standby was cancelled ends with a notice. It is not acknowledged.
@@ -150,7 +150,7 @@ def _play_on(cluster: Cluster, names: Sequence[str], dice: Random) -> None:
     with Power(cluster) as power:
         cluster.start_daemons()
         debian.streaming(cluster, cluster.nodes[0])
-        settled(cluster, cluster.nodes[0], limit=LIMIT_S)
+        await_settled(cluster, cluster.nodes[0], limit=LIMIT_S)
         sql(cluster.nodes[0], "create role app superuser login; create role root login")
         with watched(cluster) as (acknowledged, twice):
 

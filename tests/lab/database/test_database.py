@@ -16,7 +16,7 @@ from lab.conftest import MakeCluster, raise_cluster
 from lab.machine import CHECKOUT
 from lab.node import daemon_argv
 from lab.postgres import Writer, configure, follow, primaries, sql
-from lab.stories import CALM, QUICK, master_is, noted, refused, settled, status
+from lab.stories import CALM, QUICK, assert_refused, await_settled, master_is, noted, status
 from lab.texts import CLOUD_IP
 
 LIMIT_S = 180
@@ -48,7 +48,7 @@ def healthy(cluster: Cluster, former: Node | None = None) -> list[Node]:
     wait_for(lambda: any(node.service_running() for node in cluster.nodes if node is not former), "a node serves", LIMIT_S)
     [master] = [node for node in cluster.nodes if node is not former and node.service_running()]
     follow(cluster, master)
-    settled(cluster, master, cluster.nodes, LIMIT_S)
+    await_settled(cluster, master, cluster.nodes, LIMIT_S)
     return [cluster.node(each["id"]) for each in sorted(status(master)["nodes"], key=lambda each: -each["priority"])]
 
 
@@ -86,7 +86,7 @@ def test_no_confirmed_row_and_no_event_is_lost_in_three_moves(cluster: Cluster) 
             wait_for(second.service_running, f"{second.name} serves after {master.name} was {fault}", LIMIT_S)
             writer.goes_on()
             if fault == "drained":
-                settled(cluster, second, cluster.others(master), LIMIT_S)
+                await_settled(cluster, second, cluster.others(master), LIMIT_S)
                 master.start_daemon()
             else:
                 assert len(noted(second, "proven", node=master.nodeid)) > proofs
@@ -123,8 +123,8 @@ def test_under_asynchronous_replication_the_loss_is_counted_and_shown(cluster: C
 def test_the_operator_calls_the_hooks_and_no_password_is_visible(cluster: Cluster) -> None:
     master, second, third = healthy(cluster)
     assert json.loads(master.cli("hooks", "run", "database").stdout)["role"] == "primary"
-    assert "only on a slave" in refused(master, "hooks", "run", "database", "rejoin")
-    assert "only the daemon" in refused(second, "hooks", "run", "database", "promote")
+    assert "only on a slave" in assert_refused(master, "hooks", "run", "database", "rejoin")
+    assert "only the daemon" in assert_refused(second, "hooks", "run", "database", "promote")
     shown = second.cli("hooks", "run", "database", "promote", "--dry-run").stdout
     assert set(json.loads(shown.partition("input: ")[2])["replicas"].split()) == {master.address, third.address}
     wait_for(lambda: second.cli("hooks", "run", "database", "follow", check=False).returncode == 0, "the call works")
@@ -148,7 +148,7 @@ def test_a_failed_promotion_is_told_and_retried_and_the_next_node_takes_over(clu
     assert primaries(cluster) == [third.nodeid]
     assert "database promote" in third.cli("why", "master").stdout
     signal_file.unlink(missing_ok=True)
-    settled(cluster, third, [third], LIMIT_S)
+    await_settled(cluster, third, [third], LIMIT_S)
     master.start_daemon()
     wait_for(lambda: status(master).get("master") == third.nodeid, "the first master is back", LIMIT_S)
     second.stop_daemon()  # a new process does not know of the failure
@@ -163,7 +163,7 @@ def test_the_last_node_has_replication_off_and_does_not_serve_its_old_copy(make_
     postgres.replicated(cluster, n4)
     with Power(cluster):
         cluster.start_daemons()
-        settled(cluster, n4)
+        await_settled(cluster, n4)
         for node in (n2, n8, n8):
             words = [str(CHECKOUT / "vmmgr_hooks/node-changed"), "edit", str(node.nodeid), "replication=off"]
             n4.run(words, env={"COROLISTENER_PROGRAM": daemon_argv()[0]})

@@ -10,7 +10,7 @@ import pytest
 from lab import debian_postgres as debian
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.debian_postgres import DATA, ETC, LIMIT_S, configure, count, hook, kept, owner, sql
+from lab.debian_postgres import DATA, ETC, LIMIT_S, configure, count_rows, hook, kept, owner, sql
 
 LATER = 75
 
@@ -44,7 +44,7 @@ def pair(cluster: Cluster) -> tuple[Node, Node]:
 
 
 def has(node: Node, rows: int, table: str = "rows") -> None:
-    wait_for(lambda: count(node, table) == str(rows), f"{node.name} has {rows} rows", LIMIT_S, 0.2)
+    wait_for(lambda: count_rows(node, table) == str(rows), f"{node.name} has {rows} rows", LIMIT_S, 0.2)
 
 
 def insert(node: Node, rows: int) -> None:
@@ -102,7 +102,7 @@ def test_a_restarted_standby_is_awaited_and_not_believed_before_it_has_read_its_
     configure(n2, "recovery_min_apply_delay = 0")
     has(n2, 100)
     hook(n3, "promote", succession=succession(n3, n2))
-    assert count(n3) == "100"
+    assert count_rows(n3) == "100"
 
 
 def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(pair: tuple[Node, Node]) -> None:
@@ -119,7 +119,7 @@ def test_a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win(pair: tu
         has(node, rows)
     assert json.loads(hook(n1, "status", 3))["timeline"] == json.loads(hook(n2, "status", 3))["timeline"]
     assert "has a newer history" in hook(n2, "promote", 1, succession=succession(n2, n1, term=12))
-    assert [count(n1), count(n2)] == ["3", "500"]
+    assert [count_rows(n1), count_rows(n2)] == ["3", "500"]
     assert kept(n2) == [], "a promotion replaces nothing"
     hook(n1, "promote", succession=succession(n1, n2, term=12))
     assert debian.discarded(hook(n2, "follow", primary=n1.address)) >= 500
@@ -190,7 +190,7 @@ def test_a_query_that_holds_the_replay_is_no_divergence_and_delays_no_promotion(
     assert hook(n2, "follow", primary=n1.address) == ""
     hook(n1, "demote")
     assert "a query held up the replay" in hook(n2, "promote")
-    assert (count(n2), started(n2), kept(n2)) == ("1", since, [])
+    assert (count_rows(n2), started(n2), kept(n2)) == ("1", since, [])
 
 
 def test_a_setting_that_was_raised_only_on_the_primary_is_named(pair: tuple[Node, Node]) -> None:
@@ -245,7 +245,7 @@ def test_a_copy_and_a_rewind_keep_the_lost_commits_and_leave_tablespace_mount_an
 
     n1.run(["sh", "-c", f"mkdir {DATA}.kept; mount -t tmpfs -o size=8m,uid=postgres small {DATA}.kept"])
     assert "make room" in hook(n1, "follow", 1, primary=n2.address)
-    assert count(n1) == "5"
+    assert count_rows(n1) == "5"
     n1.run(["umount", f"{DATA}.kept"])
     n1.run(["rmdir", f"{DATA}.kept"])
     said = hook(n1, "follow", primary=n2.address)

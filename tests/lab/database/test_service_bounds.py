@@ -5,7 +5,7 @@ import signal
 from lab import beats
 from lab.cluster import SEED, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, FENCING, PATIENT, QUICK, everything, masters_in_log, noted, nothing, settled
+from lab.stories import CALM, FENCING, PATIENT, QUICK, await_settled, everything, holds_nothing, masters_in_log, noted
 
 SETTINGS = "/etc/corolistener/corolistener.toml"
 LAST_GOOD = "/var/lib/corolistener/last-good-settings.json"
@@ -39,7 +39,7 @@ def test_a_restart_moves_nothing_despite_a_typing_error_and_a_hanging_status_hoo
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes)
     cluster.start_daemons()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     at_the_start = noted(n2, "absent") + noted(n8, "absent")  # a daemon that starts last is missed
     good = spoil(n4)
     prepend_to_status(n4, "chrt -p $$ >>/run/lab/policy; sleep 60")
@@ -48,7 +48,7 @@ def test_a_restart_moves_nothing_despite_a_typing_error_and_a_hanging_status_hoo
     [told] = wait_for(lambda: noted(n4, "settings-unusable"), "what is wrong with the settings is told")
     assert "corolistener.toml" in told, told
     wait_for(lambda: len(noted(n4, "lease-gained")) > 1, "the new daemon has a lease")
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert noted(n2, "absent") + noted(n8, "absent") == at_the_start
     assert [run.node for run in beats.executions(cluster.nodes)] == [4]
     assert masters_in_log(n2) == masters_in_log(n8) == [4]
@@ -65,21 +65,21 @@ def test_without_good_settings_the_daemon_lets_go_and_says_so(make_cluster: Make
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes)
     cluster.start_daemons()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     good = spoil(n4)
     n4.path(LAST_GOOD).unlink()
     restart(n4)
     assert everything(n4), "kept for the next process"
     done = n4.run(daemon_argv("run"), check=False)
     assert done.returncode == 78, done.stderr
-    assert nothing(n4)
-    settled(cluster, n2, [n2, n8])
+    assert holds_nothing(n4)
+    await_settled(cluster, n2, [n2, n8])
     assert noted(n2, "vacated", node=4)
     assert noted(n8, "vacated", node=4)
     assert beats.one_after_the_other(cluster.nodes) == [4, 2]
     n4.path(SETTINGS).write_text(good)
     n4.start_daemon()
-    settled(cluster, n2)
+    await_settled(cluster, n2)
     assert beats.one_after_the_other(cluster.nodes) == [4, 2]
 
 
@@ -89,15 +89,15 @@ def test_a_stop_of_twelve_seconds_ends_before_the_service_starts_elsewhere(make_
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes, stop_s=12)
     cluster.start_daemons()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     n4.cut()
     wait_for(lambda: noted(n4, "service-killed"), "the stop takes too long")
-    settled(cluster, n2, [n2, n8])
-    wait_for(lambda: nothing(n4), "n4 holds nothing")
+    await_settled(cluster, n2, [n2, n8])
+    wait_for(lambda: holds_nothing(n4), "n4 holds nothing")
     assert noted(n4, "service-stopped")
     assert beats.one_after_the_other(cluster.nodes) == [4, 2]
     n4.heal()
-    settled(cluster, n2)
+    await_settled(cluster, n2)
     assert beats.one_after_the_other(cluster.nodes) == [4, 2]
 
 
@@ -105,7 +105,7 @@ def test_the_next_daemon_finishes_a_stop_although_the_hook_gives_no_status(make_
     """The daemon has ended after it released the lock, and before it stopped the service."""
     cluster = make_cluster(nodes=1, daemons=True)
     [node] = cluster.nodes
-    settled(cluster, node)
+    await_settled(cluster, node)
     restart(node)
     node.path("/tmp/.lock.vmmgr.service").unlink()
     node.stop_corosync()
@@ -113,4 +113,4 @@ def test_the_next_daemon_finishes_a_stop_although_the_hook_gives_no_status(make_
     assert node.service_running()
     node.start_daemon()
     wait_for(lambda: noted(node, "service-status-unknown"), "the hook fails")
-    wait_for(lambda: nothing(node), "the service is stopped")
+    wait_for(lambda: holds_nothing(node), "the service is stopped")

@@ -3,7 +3,7 @@
 from lab import beats
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import FENCING, PATIENT, QUICK, noted, nothing, settled
+from lab.stories import FENCING, PATIENT, QUICK, await_settled, holds_nothing, noted
 
 
 def serving(make_cluster: MakeCluster, old_kernel: bool = False, **fencing: int) -> Cluster:
@@ -11,7 +11,7 @@ def serving(make_cluster: MakeCluster, old_kernel: bool = False, **fencing: int)
     cluster = make_cluster(nodes=3, settings={"fencing": FENCING["fencing"] | fencing}, old_kernel=old_kernel, **QUICK)
     beats.install(cluster.nodes)
     cluster.start_daemons()
-    settled(cluster, cluster.nodes[0])
+    await_settled(cluster, cluster.nodes[0])
     return cluster
 
 
@@ -24,8 +24,8 @@ def test_the_master_is_cut_off_and_its_daemon_hangs(make_cluster: MakeCluster) -
     n1, n2, n3 = cluster.nodes
     n1.pause_daemon()
     n1.cut()
-    wait_for(lambda: nothing(n1), "the keeper has released everything")
-    settled(cluster, n2, [n2, n3])
+    wait_for(lambda: holds_nothing(n1), "the keeper has released everything")
+    await_settled(cluster, n2, [n2, n3])
     n1.heal()
     n1.resume_daemon()
     wait_for(lambda: noted(n1, "keeper-acted"), "the daemon learns what its keeper did")
@@ -40,8 +40,8 @@ def test_no_running_daemon_remembers_the_master(make_cluster: MakeCluster) -> No
     for node in (n2, n3):
         wait_for(lambda node=node: node.pid("daemon") is None, "the daemon is gone")
         node.start_daemon()
-    wait_for(lambda: nothing(n1), "the keeper has released everything")
-    settled(cluster, n2, [n2, n3])
+    wait_for(lambda: holds_nothing(n1), "the keeper has released everything")
+    await_settled(cluster, n2, [n2, n3])
     assert beats.one_after_the_other(cluster.nodes) == [1, 2]
     wait_for(lambda: not any("keeper" in " ".join(each.argv) for each in n1.processes()), "the keeper is no longer needed")
 
@@ -59,5 +59,5 @@ def test_a_planned_restart_may_outlast_the_lease(make_cluster: MakeCluster) -> N
     wait_for(lambda: int(pulse.read_text().split()[1]) > prolonged - PATIENT["restart_ms"] + 1000, "lease and grace are over")
     n1.start_daemon()
     wait_for(lambda: deadline_ms(n1) < prolonged, "the next daemon has the usual deadline")
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     assert [run.node for run in beats.executions(cluster.nodes)] == [1]

@@ -13,9 +13,9 @@ from lab import debian_postgres as debian
 from lab.agents import PASSWORD, Power, agent
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.debian_postgres import DATA, ETC, LIMIT_S, count, kept, sql, streaming
+from lab.debian_postgres import DATA, ETC, LIMIT_S, count_rows, kept, sql, streaming
 from lab.machine import CHECKOUT
-from lab.stories import CALM, noted, refused, settled, status
+from lab.stories import CALM, assert_refused, await_settled, noted, status
 
 FENCING = {"agent": [agent(1, 2, 3, options={"plug": "{node}", "passwd": PASSWORD}, then="off")], "start_grace_s": 5}
 PASSWORDS = "/var/lib/postgresql/corolistener.pgpass"
@@ -35,7 +35,7 @@ def installed(make_cluster: MakeCluster) -> Iterator[Cluster]:
         debian.install(node, running=True)
     with Power(cluster):
         cluster.start_daemons()
-        settled(cluster, cluster.nodes[0], limit=LIMIT_S)
+        await_settled(cluster, cluster.nodes[0], limit=LIMIT_S)
         yield cluster
 
 
@@ -66,10 +66,10 @@ def test_from_the_setup_of_a_server_with_data_to_a_loss_that_the_operator_accept
     said = set_up(n1)
     assert "is the primary; now run `corolistener database setup` on n2, n3" in said
     sql(n3, "create table mine (n int)")
-    assert "has tables, but another node has the cluster's database: with --replace" in refused(n3, "database", "setup")
+    assert "has tables, but another node has the cluster's database: with --replace" in assert_refused(n3, "database", "setup")
     said += set_up(n2) + set_up(n3, "--replace")
     streaming(installed, n1)
-    assert (count(n2), count(n3), len(kept(n2)), len(kept(n3))) == ("1", "1", 1, 1)
+    assert (count_rows(n2), count_rows(n3), len(kept(n2)), len(kept(n3))) == ("1", "1", 1, 1)
     n3.cli("database", "kept", "--remove", kept(n3)[0].rpartition("/")[2])  # `check` warns of kept data that has tables
     assert set_up(n2).startswith("this node is set up")
     for node in installed.nodes:
@@ -135,7 +135,7 @@ def accept_the_loss(n1: Node, n2: Node, n3: Node) -> None:
     [path] = kept(n1)
     assert path in n1.cli("database", "kept").stdout
     assert path in findings(n1)
-    assert "no kept data is named" in refused(n1, "database", "kept", "--remove", "../main")
+    assert "no kept data is named" in assert_refused(n1, "database", "kept", "--remove", "../main")
     n1.cli("database", "kept", "--remove", path.rpartition("/")[2])
     assert kept(n1) == []
 
@@ -168,9 +168,9 @@ def test_a_cluster_of_the_last_release_is_upgraded_node_by_node(make_cluster: Ma
         assert sql(n1, "select pg_postmaster_start_time()") == since
         upgrade(n3)
         sql(n1, "insert into rows values (1)")
-        wait_for(lambda: all(count(node) == "1" for node in cluster.nodes), "all have the row", LIMIT_S)
+        wait_for(lambda: all(count_rows(node) == "1" for node in cluster.nodes), "all have the row", LIMIT_S)
         n1.power_off()
         streaming(cluster, n2, 1)  # the old release promotes, and the new one follows
         for node in (n2, n3):
-            assert count(node) == "1"
+            assert count_rows(node) == "1"
             assert status(node)["bad_messages"] == 0

@@ -6,7 +6,7 @@ import pytest
 
 from lab import debian_postgres as debian
 from lab.cluster import Cluster, Host, wait_for
-from lab.debian_postgres import LIMIT_S, count, sql
+from lab.debian_postgres import LIMIT_S, count_rows, sql
 from lab.install.test_install import CLOUD_IP, init_without_vms, install, invitation
 
 UNIT = f"postgresql@{debian.VERSION}-main.service"
@@ -57,13 +57,13 @@ def test_a_package_update_and_a_poweroff_of_the_master(rack: Cluster, package: P
     for host in hosts:  # an update stops all clusters, and starts only those that are marked `auto`
         host.run(["systemctl", "stop", UNIT])
     assert successor(hosts) is first
-    wait_for(lambda: all(count(host) == "2" for host in hosts), "all servers run again", LIMIT_S)
+    wait_for(lambda: all(count_rows(host) == "2" for host in hosts), "all servers run again", LIMIT_S)
     wait_for(lambda: all(host.show(UNIT, "ActiveState")["ActiveState"] == "active" for host in hosts), "units run", LIMIT_S)
 
     first.run(["systemctl", "poweroff"], check=False)
-    assert count(successor(others)) == "3"
+    assert count_rows(successor(others)) == "3"
     boot(first)
-    wait_for(lambda: count(first) == "3", "the former master follows", LIMIT_S)
+    wait_for(lambda: count_rows(first) == "3", "the former master follows", LIMIT_S)
     said = first.run(["sh", "-c", "cat /var/log/corolistener.log; journalctl -u corolistener"], check=False).stdout
     assert "the machine is shutting down" in said, "the hook has not waited for a start that systemd refuses"
     assert "service-killed" not in said

@@ -12,12 +12,12 @@ from corolistener.errors import RequestRefused
 from lab import disk as lab_disk
 from lab.disk import QUICK, Manner
 from lab.fencing.test_disk import all_move
-from lab.install.test_init import INIT, ended, fresh, typed
+from lab.install.test_init import INIT, fresh_machines, output_at_end, typed
 from lab.machine import SHARED
 from lab.pairs import TIMERS, goes_on, two_node_conf
-from lab.stories import FENCING, everything, noted, nothing, settled, status
+from lab.stories import FENCING, await_settled, everything, holds_nothing, noted, status
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 BOTH = ("web", "own")
 
@@ -71,10 +71,10 @@ def real_time_threads(node):
 def is_refused(made, node):
     def takes_nothing():
         runs_a_vm = any(node.name in made.witness.running_on(name) for name in BOTH)
-        return nothing(node) and not runs_a_vm and not node.quorate()
+        return holds_nothing(node) and not runs_a_vm and not node.quorate()
 
-    wait_for(lambda: state(node) == "refused" and nothing(node), f"{node.name} is refused")
-    stays(takes_nothing, f"{node.name} takes nothing", QUICK["stale_ms"] / 1000 + 1, every=0.3)
+    wait_for(lambda: state(node) == "refused" and holds_nothing(node), f"{node.name} is refused")
+    assert_stays(takes_nothing, f"{node.name} takes nothing", QUICK["stale_ms"] / 1000 + 1, every=0.3)
 
 
 def test_a_split_has_one_winner_that_suspends_nothing_and_the_loser_never_goes_on():
@@ -110,11 +110,11 @@ def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
         node.start_corosync()
         node.start_daemon()
 
-    n1, n2 = fresh(make_cluster, 2, hypervisor=True)
+    n1, n2 = fresh_machines(make_cluster, 2, hypervisor=True)
     with typed(n1, *INIT, "--vms", "test:///default", "--shared-storage", SHARED, start=start) as running:
-        token = ended(n1, running).partition("within an hour: ")[2].split()[0]
+        token = output_at_end(n1, running).partition("within an hour: ")[2].split()[0]
     with typed(n2, "join", n1.address, token=token, start=start) as running:
-        ended(n2, running)
+        output_at_end(n2, running)
     ready(n1, n2)
     assert "disk: a beat takes" in n2.cli("check", check=False).stdout
     with connect_admin(str(n2.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
@@ -138,7 +138,7 @@ def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
 def test_the_arbiter_decides_between_halves_of_four_nodes_and_follows_their_number(make_cluster):
     cluster = make_cluster(nodes=4, daemons=True, settings={**FENCING, "disk": QUICK}, **TIMERS)
     n1, n2, n3, n4 = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     ready(*cluster.nodes)
     cluster.split([n1, n2], [n3, n4])
     wait_for(lambda: state(n3) == state(n4) == "refused", "the master's half wins")
@@ -166,7 +166,7 @@ def test_a_master_that_answers_just_after_a_synchronisation_stays(make_cluster):
     """The signals stand for a corosync that spins on the only core, while it waits for the daemon's vote."""
     cluster = make_cluster(nodes=4, daemons=True, settings={**FENCING, "disk": QUICK}, **TIMERS)
     n1, n2, n3, n4 = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     ready(*cluster.nodes)
     n4.stop_daemon()
     n4.stop("corosync")
@@ -175,7 +175,7 @@ def test_a_master_that_answers_just_after_a_synchronisation_stays(make_cluster):
     n1.send("daemon", signal.SIGSTOP)
     n4.start_corosync(wait=False)
     wait_for(lambda: "lost contact with quorum device" in n1.output("corosync"), "corosync waits no longer")
-    stays(lambda: not noted(n2, "absent"), "n2 waits for n1", 0.1)
+    assert_stays(lambda: not noted(n2, "absent"), "n2 waits for n1", 0.1)
     n1.send("daemon", signal.SIGCONT)
     wait_for(lambda: noted(n2, "view") != views, "the new ring has a view")
     assert not noted(n2, "absent")

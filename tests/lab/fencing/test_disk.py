@@ -7,12 +7,12 @@ import pytest
 
 from lab import disk as lab_disk
 from lab.disk import DEVICE, QUICK, Manner, SharedDisk
-from lab.install.test_init import INIT, ended, fresh, typed
+from lab.install.test_init import INIT, fresh_machines, output_at_end, typed
 from lab.machine import stat
-from lab.stories import FENCING, PATIENT, noted, refused, settled, status
+from lab.stories import FENCING, PATIENT, assert_refused, await_settled, noted, status
 from lab.stories import QUICK as TIMERS
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 NO_AGENT = {"agent": None}
 STALE_S = QUICK["stale_ms"] / 1000
@@ -58,7 +58,7 @@ def test_a_node_that_is_cut_off_gives_its_vm_up_when_its_disk_is_back():
         n3.cut()
         wait_for(lambda: noted(n1, "proof-missing", node=3), "the master logs it")
         made.witness.await_still("web")
-        stays(lambda: made.witness.running_on("web") == [] and not made.proofs(n3), "silence is no proof", STALE_S)
+        assert_stays(lambda: made.witness.running_on("web") == [] and not made.proofs(n3), "silence is no proof", STALE_S)
 
         disk.set(Manner.WORKS, n3)
         home = made.runs_on("web", n1, n2)
@@ -73,7 +73,7 @@ def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
     settings = {"fencing": {**FENCING["fencing"], **PATIENT}, "disk": QUICK}
     cluster = make_cluster(daemons=True, settings=settings, **TIMERS)
     n1, _, n3 = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     all_move(n1, 1, 2, 3)
     life = slots(n1)[3]["record"]["life"]
     cluster.disk.set(Manner.WRITES_HANG, n3)
@@ -84,7 +84,7 @@ def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
     n3.start_daemon()
     wait_for(lambda: status(n3).get("master") == 1, "the next process is a member")
     wait_for(lambda: len(workers(n3)) == 4, "workers are left behind")
-    stays(lambda: len(workers(n3)) == 4, "but no more than four", STALE_S)
+    assert_stays(lambda: len(workers(n3)) == 4, "but no more than four", STALE_S)
     n3.stop_daemon()
     assert n3.exits("daemon") == [0]
 
@@ -104,10 +104,10 @@ def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
 
 def test_the_disk_of_a_cluster_with_the_same_name_and_nodes_is_never_written(make_cluster):
     theirs = make_cluster(daemons=True, settings={"disk": QUICK}, **TIMERS)
-    settled(theirs, theirs.node(1))
+    await_settled(theirs, theirs.node(1))
     theirs.node(1).cli("panic", "--reason", "any change gives the ledger its id")
     wait_for(lambda: b'"cluster":""' not in theirs.disk.cell(2 + 3 * 64 + 2), "their master has claimed it")
-    assert "is changing" in refused(theirs.node(2), "disk", "format", DEVICE, "--force", "--yes")
+    assert "is changing" in assert_refused(theirs.node(2), "disk", "format", DEVICE, "--force", "--yes")
     content = theirs.disk.file.read_bytes()
     theirs.down()
 
@@ -115,23 +115,23 @@ def test_the_disk_of_a_cluster_with_the_same_name_and_nodes_is_never_written(mak
     node = ours.node(1)
     ours.disk.put(0, content)
     ours.start_daemons()
-    settled(ours, node)
+    await_settled(ours, node)
     wait_for(lambda: "belongs to another cluster" in node.cli("check", check=False).stdout, "check names the reason")
-    stays(lambda: ours.disk.file.read_bytes() == content, "the disk is not written", 4 * QUICK["beat_ms"] / 1000)
+    assert_stays(lambda: ours.disk.file.read_bytes() == content, "the disk is not written", 4 * QUICK["beat_ms"] / 1000)
     node.cli("disk", "format", DEVICE, "--force", "--yes")
     all_move(node, 1, 2, 3)
 
 
 def test_init_and_join_set_the_disk_up_and_slots_follow_the_nodelist(make_cluster, tmp_path):
-    n1, n2, n3 = nodes = fresh(make_cluster, 3)
+    n1, n2, n3 = nodes = fresh_machines(make_cluster, 3)
     with SharedDisk(tmp_path) as disk:
         for node in nodes:
             node.path(DEVICE).symlink_to(disk.device(node))
         with typed(n1, *INIT, "--disk", DEVICE) as running:
-            token = ended(n1, running).partition("within an hour: ")[2].split()[0]
+            token = output_at_end(n1, running).partition("within an hour: ")[2].split()[0]
         for node in (n2, n3):
             with typed(node, "join", n1.address, token=token) as running:
-                assert "with equal settings" in ended(node, running)
+                assert "with equal settings" in output_at_end(node, running)
         all_move(n3, 1, 2, 3)
         assert f"ok       disk: {DEVICE}: every node has a slot" in n3.cli("check", check=False).stdout
         for words, name in (

@@ -10,7 +10,7 @@ import pytest
 from corolistener.daemon.process.holder import Holder
 from lab.dog import Dog
 from lab.machine import CHECKOUT, Machine
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 # Arms and feeds the watchdog as the daemon does. On SIGTERM it disarms the watchdog first, as after a graceful leave.
 PROGRAM = """
@@ -102,7 +102,7 @@ def test_disarmed_it_bites_nobody(machine: Machine, dog: Dog) -> None:
     start(machine, 2000)
     machine.stop("program", signal.SIGTERM)
     assert dog.told == ["armed 2000", "stopped"]
-    stays(lambda: machine.on, "on", 2.5)
+    assert_stays(lambda: machine.on, "on", 2.5)
     assert dog.told == ["armed 2000", "stopped"]
 
 

@@ -9,14 +9,14 @@ import pytest
 from released.trees import oldest_member, tree
 
 from lab.fencing.test_hold import FENCING, holds, keepers, lose_daemons, whole
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import status
 from lab.uefi_guest import with_uefi
 from lab.vm_stories import Vms, vms
-from lab.vms.test_belongings import VARIABLES, furnish, holder, shown, start, xml_of
-from lab.waiting import stays, wait_for
+from lab.vms.test_belongings import VARIABLES, furnish, holder, start, vm_record, xml_of
+from lab.waiting import assert_stays, wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
 
@@ -47,11 +47,11 @@ def cluster(*names: str, release: Path | None = None, watchdog_ms: int = 6000) -
 
 
 def disk_of(node: Node, name: str) -> str:
-    return shell(node)(f"virsh domblklist {name}").split()[-1]
+    return shell_on(node)(f"virsh domblklist {name}").split()[-1]
 
 
 def await_tie(node: Node, name: str) -> None:
-    wait_for(lambda: "hold" in shown(node, name)["bound"], f"{name} is tied to its node")
+    wait_for(lambda: "hold" in vm_record(node, name)["bound"], f"{name} is tied to its node")
 
 
 def test_each_change_on_a_held_host_keeps_its_vm_and_no_other_from_the_old_image() -> None:
@@ -59,10 +59,10 @@ def test_each_change_on_a_held_host_keeps_its_vm_and_no_other_from_the_old_image
         pytest.skip("no UEFI guests here: scripts/setup everyday")
     with cluster("web", "late", "crash", *CHANGES, watchdog_ms=12_000) as made:
         n1, n2, n3 = made.on
-        sh = shell(n3)
-        before = shown(n1, "web")["definition"]
+        sh = shell_on(n3)
+        before = vm_record(n1, "web")["definition"]
         sh(SNAPSHOT.format("web", "early"))
-        wait_for(lambda: shown(n1, "web")["definition"] != before, "the ledger has the snapshot")
+        wait_for(lambda: vm_record(n1, "web")["definition"] != before, "the ledger has the snapshot")
         sh(SNAPSHOT.format("commit", "early"))
         sh("virsh checkpoint-create-as crash sunday")
         for name in ("off", "win"):
@@ -73,9 +73,9 @@ def test_each_change_on_a_held_host_keeps_its_vm_and_no_other_from_the_old_image
         lose_daemons(n3)
         sh(f"truncate -s 1M {SHARED}/more.img && virsh attach-disk web {SHARED}/more.img vdb --live")
         sh("virsh destroy crash")
-        wait_for(lambda: "has stopped" in shown(n1, "crash")["advice"], "the views know of the crash")
+        wait_for(lambda: "has stopped" in vm_record(n1, "crash")["advice"], "the views know of the crash")
         for name, command in CHANGES.items():
-            assert not shown(n1, name)["bound"]
+            assert not vm_record(n1, name)["bound"]
             sh(command)
             await_tie(n1, name)
         assert "its changes during the hold" in n1.cli("plan", "--lose", "n3", check=False).stdout
@@ -95,7 +95,7 @@ def test_each_change_on_a_held_host_keeps_its_vm_and_no_other_from_the_old_image
         made.power.switch_on(n3)
         for name, image in (("db", "db.nightly"), ("commit", "commit.qcow2"), ("copy", "other.qcow2")):
             assert disk_of(holder(made, name), name).endswith(image)
-        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
+        wait_for(lambda: not vm_record(n1, "db")["bound"], "db can fail over again")
 
 
 def test_the_keepers_of_the_previous_release_hold_beside_new_daemons() -> None:
@@ -113,10 +113,10 @@ def test_the_keepers_of_the_previous_release_hold_beside_new_daemons() -> None:
         wait_for(lambda: all(status(node).get("hold") == "ready" for node in made.on), "every daemon sees its hold")
         assert "keeper is too old" not in n3.cli("check", check=False).stdout
         lose_daemons(n3)
-        shell(n3)(SNAPSHOT.format("web", "nightly"))
+        shell_on(n3)(SNAPSHOT.format("web", "nightly"))
         await_tie(n1, "web")
-        stays(lambda: holds(n3) and not shown(n1, "db")["bound"], "n3 is held, and db is not tied", 2)
+        assert_stays(lambda: holds(n3) and not vm_record(n1, "db")["bound"], "n3 is held, and db is not tied", 2)
         assert list(map(keepers, made.on)) == before
         n3.power_off()
         holder(made, "db")
-        stays(lambda: not any("web" in node.hypervisor.processes() for node in made.on), "web waits", 1)
+        assert_stays(lambda: not any("web" in node.hypervisor.processes() for node in made.on), "web waits", 1)

@@ -6,7 +6,7 @@ import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from unit.cli.common.test_outputs import OUTPUTS, seen
+from unit.cli.common.test_outputs import OUTPUTS, keys_found
 
 from lab.agents import PASSWORD, Manner, agent
 from lab.cluster import wait_for
@@ -29,7 +29,7 @@ def codes(node):
 
 
 def outcomes(done):
-    assert {path for _, path in seen("drill", json.loads(done.stdout))} == OUTPUTS["drill"][1].keys()
+    assert {path for _, path in keys_found("drill", json.loads(done.stdout))} == OUTPUTS["drill"][1].keys()
     return [(each["means"], each["passed"]) for each in json.loads(done.stdout)["trials"]]
 
 

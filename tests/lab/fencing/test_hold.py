@@ -13,10 +13,10 @@ from corolistener.effects.keeper import files
 from lab.machine import CHECKOUT
 from lab.node import Node, daemon_argv
 from lab.run_with_dog import POISON
-from lab.stories import everything, noted, nothing, status
+from lab.stories import everything, holds_nothing, noted, status
 from lab.texts import CLOUD_IP
 from lab.vm_stories import Vms, vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
 
@@ -70,7 +70,7 @@ def unharmed(made: Vms, seconds: float = BEYOND_S) -> None:
     def well() -> bool:
         return never_paused("web") and never_paused("db") and all(node.on for node in made.cluster.nodes)
 
-    stays(well, "no VM has paused, and no host was reset", seconds, every=0.2)
+    assert_stays(well, "no VM has paused, and no host was reset", seconds, every=0.2)
     assert not [line for node in made.on for line in noted(node, "vm-suspended")]
 
 
@@ -91,7 +91,7 @@ def test_vms_outlive_all_daemons_until_a_host_is_cut_off() -> None:
     with cluster() as made:
         n1, n2, n3 = made.cluster.nodes
         lose_daemons(n1, n2, n3)
-        wait_for(lambda: nothing(n1), "the keeper has ended the service")
+        wait_for(lambda: holds_nothing(n1), "the keeper has ended the service")
         unharmed(made, 3)
         for node in (n1, n2):
             node.start_daemon()
@@ -150,6 +150,6 @@ def test_a_hanging_corosync_does_not_delay_the_end_of_the_service() -> None:
         wait_for(lambda: b'"most_ms":500000' in permit.read_bytes(), "the keeper knows the limit of its hold")
         n1.pause_daemon()
         n1.pause_corosync()
-        wait_for(lambda: nothing(n1), "the keeper has released everything")
+        wait_for(lambda: holds_nothing(n1), "the keeper has released everything")
         assert n1.on
         n1.power_off()

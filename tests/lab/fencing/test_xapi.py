@@ -9,7 +9,7 @@ from lab import disk as lab_disk
 from lab.disk import Manner
 from lab.pool import CHECK, CONF, RESTART, SCRIPTS, SICK, STATE_FILE, Pool
 from lab.stories import status
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -119,7 +119,7 @@ def test_a_failing_xapi_is_restarted_and_then_its_host_fences_itself():
         n1.path(RESTART).chmod(0o755)
         wait_for(lambda: not {"xapi-unchecked", "xapi-not-restarted"} & set(problems(n1)), "xapi is restarted")
         wait_for(lambda: not n1.path(SICK).exists(), "the restart has helped")
-        stays(lambda: n1.on, "a restart that helps is enough", 3)
+        assert_stays(lambda: n1.on, "a restart that helps is enough", 3)
 
         n1.path(SICK).write_text("for good")
         pool.reset(n1)

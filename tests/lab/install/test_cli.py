@@ -12,7 +12,7 @@ import pytest
 
 from lab.cluster import NETWORK, SEED, Cluster, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster, raise_cluster
-from lab.stories import CALM, CONF, FENCING, QUICK, everything, in_force, noted, put, refused, settled, status
+from lab.stories import CALM, CONF, FENCING, QUICK, assert_refused, await_settled, everything, in_force, noted, put, status
 from lab.texts import SEED as SAMPLE
 
 KEY = "/etc/corolistener/key"
@@ -33,7 +33,7 @@ def seed(machine_can: None) -> Iterator[Cluster]:
     """VMmanager's sample with daemons, shared by the tests that change nothing on it."""
     cluster = raise_cluster(True, True, settings=FENCING, **CALM, **SEED)
     try:
-        settled(cluster, cluster.node(4))
+        await_settled(cluster, cluster.node(4))
         yield cluster
     finally:
         cluster.down()
@@ -42,7 +42,7 @@ def seed(machine_can: None) -> Iterator[Cluster]:
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
     """Return a cluster for one test, settled with n4 as master."""
     cluster = make_cluster(daemons=True, **{"settings": FENCING, **CALM, **SEED, **options})
-    settled(cluster, cluster.node(4))
+    await_settled(cluster, cluster.node(4))
     return cluster
 
 
@@ -89,15 +89,15 @@ def test_list_without_daemon_and_without_corosync(make_cluster: MakeCluster) -> 
     without = LIST.replace("S        98", "-        98")
     wait_for(lambda: n4.cli("-l").stdout == without, "a member without a daemon is neither master nor slave")
     assert found.keys() == json.loads(n4.cli("-l", "--json").stdout).keys(), "the keys are those of the daemon"
-    assert "no daemon" in refused(n8, "status")
+    assert "no daemon" in assert_refused(n8, "status")
 
     finds(n8, "warning", "daemon", "systemctl start corolistener")
     n8.stop_corosync()
     finds(n8, "error", "corosync", "does not run")
-    said = refused(n8, "-l")
+    said = assert_refused(n8, "-l")
     assert "no daemon at /run/corolistener/client" in said
     assert "corosync does not run here either" in said
-    assert refused(n8, "-l", "--json") == said
+    assert assert_refused(n8, "-l", "--json") == said
     left = LIST.replace("    joined             S        98", "      left             -        98")
     wait_for(lambda: n4.cli("-l").stdout == left, "the others list n8 as left")
     n8.start_daemon()
@@ -109,7 +109,7 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, **QUICK)
     n2, n4 = cluster.node(2), cluster.node(4)
     n4.cut()
-    settled(cluster, n2, [n2, cluster.node(8)])
+    await_settled(cluster, n2, [n2, cluster.node(8)])
     alone = n4.cli("-l").stdout.splitlines()[3:]
     assert [line.split()[2:4] for line in alone] == [["left", "-"], ["joined", "-"], ["left", "-"]]
     assert [line.split()[2:] for line in n2.cli("-l").stdout.splitlines()[3:]] == [
@@ -307,7 +307,7 @@ def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:
         wait_for(lambda each=each: told in each.cli("check", check=False).stdout, f"{each.name} sees it")  # type: ignore[misc]
         finds(each, "error", "versions", told)
     cluster.start_daemons()
-    settled(cluster, cluster.node(4))
+    await_settled(cluster, cluster.node(4))
     # The file is on every disk now. It takes a moment longer until every corosync runs it and has told the others.
     healthy(*cluster.nodes)
 
@@ -347,7 +347,7 @@ def test_misuse(seed: Cluster, words: list[str], code: int, said: str) -> None:
         assert done.stderr.splitlines()[-1].startswith("corolistener: ")
         assert said in done.stderr.splitlines()[-1]
     else:
-        assert said in refused(node, *words, status=code)
+        assert said in assert_refused(node, *words, status=code)
     assert status(node)["config"]["version"] == 1
 
 
@@ -359,9 +359,9 @@ def test_not_root(make_cluster: MakeCluster) -> None:
     node = up(make_cluster, settings=FENCING).node(8)
     put(node, node.corosync_conf)
     for words in (["status"], ["-l"], ["config", "push", "/tmp/new.conf"], ["node", "edit", "2", "--name", "x"]):
-        assert "permission denied" in refused(node, *words, user="nobody")
-    assert "Permission denied" in refused(node, "config", "keygen", "--force", user="nobody")
-    assert "Permission denied" in refused(node, "config", "pull", user="nobody", status=78)
+        assert "permission denied" in assert_refused(node, *words, user="nobody")
+    assert "Permission denied" in assert_refused(node, "config", "keygen", "--force", user="nobody")
+    assert "Permission denied" in assert_refused(node, "config", "pull", user="nobody", status=78)
     for words in (["config", "show"], ["config", "log"], ["node", "list"], ["--version"], ["--help"]):
         assert node.run([*NOBODY, *daemon_argv(*words)]).stdout
     done = node.run([*NOBODY, *daemon_argv("run")], check=False)
@@ -378,7 +378,7 @@ def test_the_group_may_read(make_cluster: MakeCluster) -> None:
     node.path(SETTINGS).chmod(0o600)  # as `check` advises if there are passwords of fence agents in it
     for words in (["-l"], ["status"]):
         assert "172.31.223.48" in node.run([*NOBODY, *daemon_argv(*words)]).stdout
-    assert "permission denied" in refused(node, "config", "revert", "1", user="nobody")
+    assert "permission denied" in assert_refused(node, "config", "revert", "1", user="nobody")
 
 
 @pytest.mark.parametrize(
@@ -402,7 +402,7 @@ def test_full_disks(make_cluster: MakeCluster) -> None:
     own = "/etc/corolistener"
     kept = f"cp -a {own} /tmp/kept; mount -t tmpfs -o size=32k tmpfs {own}; cp -a /tmp/kept/. {own}/"
     n8.run(["sh", "-c", f"{kept}; cat /dev/zero >{own}/fill"], check=False)
-    assert "No space left on device" in refused(n8, "config", "keygen", "--force")
+    assert "No space left on device" in assert_refused(n8, "config", "keygen", "--force")
     assert check(n8)[0] == 0
     n4.run(["sh", "-c", "mount -t tmpfs -o size=16k tmpfs /var/log; cat /dev/zero >/var/log/fill"], check=False)
     n4.send("daemon", 1)  # SIGHUP also reopens the log file, here on the full disk
@@ -417,8 +417,8 @@ def test_corosync_stopped(make_cluster: MakeCluster) -> None:
     n8 = cluster.node(8)
     n8.stop_corosync()
     wait_for(lambda: noted(n8, "corosync-lost"), "the daemon knows")
-    assert "no quorum" in refused(n8, "config", "push", put(n8, n8.corosync_conf))
-    assert "no quorum" in refused(n8, "node", "add", f"{NETWORK}.49")
+    assert "no quorum" in assert_refused(n8, "config", "push", put(n8, n8.corosync_conf))
+    assert "no quorum" in assert_refused(n8, "node", "add", f"{NETWORK}.49")
     assert "NO quorum" in n8.cli("status").stdout
     assert n8.cli("config", "pull").stdout.endswith("is the newest there is\n")
     n8.stop_daemon()
@@ -436,8 +436,8 @@ def test_settings_that_cannot_be_used(make_cluster: MakeCluster) -> None:
     n8 = cluster.node(8)
     good = n8.path(SETTINGS).read_text()
     n8.path(SETTINGS).write_text(good.replace("[cloud]", "[clod]"))
-    assert f"{SETTINGS}:" in refused(n8, "run", status=78)
+    assert f"{SETTINGS}:" in assert_refused(n8, "run", status=78)
     n8.path(SETTINGS).write_text(good)
     n8.corosync_conf = n8.corosync_conf.replace("nodelist {", "nodelist")
-    assert f"{CONF}:" in refused(n8, "run", status=78)
+    assert f"{CONF}:" in assert_refused(n8, "run", status=78)
     assert not Path(n8.path("/run/corolistener/client")).exists()

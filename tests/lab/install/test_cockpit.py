@@ -18,7 +18,7 @@ from lab.cockpit import ADDRESS, USER, Cockpit, add_administrator
 from lab.cockpit import PASSWORD as LOGIN
 from lab.hypervisor import domain_xml
 from lab.install.test_install import form_pair
-from lab.install.test_install_vms import running, start_vm
+from lab.install.test_install_vms import running_vms, start_vm
 from lab.install.test_package import exists, install
 from lab.machine import SHARED
 from lab.page import NO_BROWSER
@@ -231,7 +231,7 @@ def use_odd_names(page: Cockpit, rack: Cluster, first: Host) -> None:
     page.press(button("stop", ODD))
     agree(page, f"Stop {ODD}?")
     close_report(page, "", f"{ODD} is off")
-    assert ODD not in running(first)
+    assert ODD not in running_vms(first)
     assert page.in_page("document.querySelectorAll('body script').length") == 0
     first.run(["virsh", "destroy", "scratch"])
 

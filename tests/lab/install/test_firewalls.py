@@ -2,7 +2,7 @@
 
 from lab import manual
 from lab.cluster import wait_for
-from lab.install.test_install import init_and_join, install, members
+from lab.install.test_install import count_members, init_and_join, install
 from lab.install.test_install_vms import migrate, start_vm
 
 PROBE = "import socket, sys; socket.create_connection((sys.argv[1], sys.argv[2]), 2)"
@@ -35,7 +35,7 @@ def test_a_cluster_forms_and_migrates_behind_firewalls(rack, package):
         assert not passes(client, server, LAST_MIRROR + 1)
 
     init_and_join(hosts, vms=True)
-    wait_for(lambda: members(with_ufw) == 2, "both hosts are members", every=0.5)
+    wait_for(lambda: count_members(with_ufw) == 2, "both hosts are members", every=0.5)
     with rack.vm_witness() as witness:
         start_vm(rack, with_ufw, "web")
         migrate("web", with_firewalld, witness)

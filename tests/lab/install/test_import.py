@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from lab.cluster import SEED, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.install.test_init import AUTHKEY, KEY, SETTINGS, ended, typed
-from lab.stories import CALM, master_is, settled, status
+from lab.install.test_init import AUTHKEY, KEY, SETTINGS, output_at_end, typed
+from lab.stories import CALM, await_settled, master_is, status
 from lab.texts import plain_conf
 
 
@@ -30,8 +30,8 @@ def take_over(n1: Node, others: list[Node], start: Callable[[Node], None]) -> No
         assert found, said.read_text()
         for node in others:
             with typed(node, *found[1].split(), token=found[2], start=start) as following:
-                assert "corolistener runs on" in ended(node, following)
-        assert "corolistener runs on all 3 nodes" in ended(n1, running)
+                assert "corolistener runs on" in output_at_end(node, following)
+        assert "corolistener runs on all 3 nodes" in output_at_end(n1, running)
 
 
 def test_a_running_cluster_is_taken_over(make_cluster: MakeCluster) -> None:
@@ -68,6 +68,6 @@ def test_the_sample_of_vmmanager_is_made_to_start(make_cluster: MakeCluster) -> 
     assert n2.run(["corosync", "-t"], check=False).returncode
     take_over(n2, [n4, n8], Node.start_all)
     wait_for(lambda: status(n2)["master"] == 4, "the node with the highest priority is master")
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     for node in cluster.nodes:
         assert node.run(["/usr/local/mgr5/sbin/corolistener", "-l"]).stdout.count("joined") == 3

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from lab import pcs
 from lab.cluster import Cluster, wait_for
-from lab.install.test_install import CLOUD_IP, CONF, install, invitation, members
+from lab.install.test_install import CLOUD_IP, CONF, count_members, install, invitation
 from lab.machine import LIMIT_S
 
 VM = "<primitive id='web' class='ocf' provider='heartbeat' type='VirtualDomain'/>"
@@ -41,7 +41,7 @@ def test_corosync_and_pacemaker_go_on_running(rack: Cluster, package: Path) -> N
             importing.kill()
 
     assert f"Pacemaker holds {CLOUD_IP} and will keep it" in said.read_text()
-    assert [members(each) for each in hosts] == [3, 3, 3]
+    assert [count_members(each) for each in hosts] == [3, 3, 3]
     wait_for(lambda: len({each.path(CONF).read_text() for each in hosts}) == 1, "all have the same file")
     assert "prio: 100" in first.path(CONF).read_text()
     after = [(each.show("corosync", "MainPID"), each.show("pacemaker", "MainPID"), each.holds(CLOUD_IP)) for each in hosts]

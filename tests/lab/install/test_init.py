@@ -36,7 +36,7 @@ nodelist {
 """The file that Debian installs, without its comments."""
 
 
-def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
+def fresh_machines(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
     """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
     found = make_cluster(corosync=False, nodes=nodes, hypervisor=hypervisor, hook=False).nodes
     for node in found:
@@ -72,7 +72,7 @@ def typed(
                 running.kill()
 
 
-def ended(node: Node, running: "subprocess.Popen[str]", code: int = 0) -> str:
+def output_at_end(node: Node, running: "subprocess.Popen[str]", code: int = 0) -> str:
     """Return what the command has said at its end."""
     wait_for(lambda: running.poll() is not None, "it has ended")
     said = node.path("/tmp/said").read_text()
@@ -80,10 +80,10 @@ def ended(node: Node, running: "subprocess.Popen[str]", code: int = 0) -> str:
     return said
 
 
-def founded(node: Node) -> tuple[list[str], str]:
+def found_cluster(node: Node) -> tuple[list[str], str]:
     """Run `init`. Return the words of the printed command for other nodes, and the token."""
     with typed(node, *INIT) as running:
-        said = ended(node, running)
+        said = output_at_end(node, running)
     found = re.search(r"^On each other node, as root:\n  corolistener (join .+)\n.*: (\w+)$", said, re.MULTILINE)
     assert found, said
     return found[1].split(), found[2]
@@ -91,12 +91,12 @@ def founded(node: Node) -> tuple[list[str], str]:
 
 def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
     """One command on each. The second and the third join at the same time, with the same token."""
-    n1, n2, n3 = fresh(make_cluster, 3)
-    words, token = founded(n1)
+    n1, n2, n3 = fresh_machines(make_cluster, 3)
+    words, token = found_cluster(n1)
     assert words == ["join", n1.address]
     with typed(n2, *words, token=token) as second, typed(n3, *words, token=token) as third:
         for node, running in ((n2, second), (n3, third)):
-            assert "is a member of cluster lab with equal settings" in ended(node, running)
+            assert "is a member of cluster lab with equal settings" in output_at_end(node, running)
     master_is(n1.cluster, n1)
     for node in (n1, n2, n3):
         seen = status(node)
@@ -135,19 +135,19 @@ def test_a_cluster_for_vms_alone(make_cluster: MakeCluster) -> None:
         node.stop_daemon()
         node.start_daemon()
 
-    n1, n2 = fresh(make_cluster, 2, hypervisor=True)
+    n1, n2 = fresh_machines(make_cluster, 2, hypervisor=True)
     with typed(n1, "init", "--yes", start=start) as running:
-        said = ended(n1, running)
+        said = output_at_end(n1, running)
     missing = re.search(
         r"^Failover: no, because the cluster manages no VMs.\nMissing: `corolistener (.+)`$", said, re.MULTILINE
     )
     assert missing, said
     words = missing[1].replace("DIRECTORY", SHARED).replace("qemu:///system", "test:///default").split()
     with typed(n1, *words, start=restart, asks="restart corolistener") as running:
-        said = ended(n1, running)
+        said = output_at_end(n1, running)
     assert "Failover: no, because nothing could prove that a dead node is off: no watchdog is used.\n" in said
     with typed(n2, "join", n1.address, token=said.split()[-1], start=start) as running:
-        assert "Failover: no, if any node were lost, the failover would wait for an operator" in ended(n2, running)
+        assert "Failover: no, if any node were lost, the failover would wait for an operator" in output_at_end(n2, running)
 
     n1.power_off()
     wait_for(lambda: status(n2)["acting"], "the other node is master")
@@ -173,7 +173,7 @@ def on_terminal(node: Node, keys: str, *words: str) -> tuple[int, str]:
 
 
 def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
-    (node,) = fresh(make_cluster, 1)
+    (node,) = fresh_machines(make_cluster, 1)
     answers, ctrl_d = f"asked\n\nnone\n{CLOUD_IP}/24\n\nsystemd-timedated.service\ntuned\n", "\x04"
     for keys in (ctrl_d, answers + ctrl_d):
         code, said = on_terminal(node, keys, "init")
@@ -190,7 +190,7 @@ def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
 
 
 def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fail(make_cluster):
-    (node,) = fresh(make_cluster, 1, hypervisor=True)
+    (node,) = fresh_machines(make_cluster, 1, hypervisor=True)
     node.ip("link set vmbr0 down", "link set vmbr0 name eno1", "link set eno1 up")
     node.ip("link add virbr0 up type bridge", "address add 10.0.122.1/24 dev virbr0")
     init = ("init", "--yes", "--vms", "qemu:///system", "--shared-storage", SHARED)
@@ -206,9 +206,9 @@ def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fai
 
 
 def test_a_second_init_names_what_it_does_not_apply_and_fails_without_an_answer(make_cluster):
-    (node,) = fresh(make_cluster, 1, hypervisor=True)
+    (node,) = fresh_machines(make_cluster, 1, hypervisor=True)
     node.hypervisor.stop()
-    founded(node)
+    found_cluster(node)
     assert node.cli(*INIT, "--address", node.address, "--timers", "normal", "--dry-run").stderr == ""
     for option in ("--cloud-ip=none", "--device=eth9", "--unit=other", "--hook=/bin/true", "--timers=tuned", "--force"):
         assert f"{option.partition('=')[0]} is not " in node.cli("init", option, "--dry-run").stderr

@@ -7,7 +7,7 @@ import pytest
 from corolistener.host import lvm_filter
 from lab.cluster import Node, daemon_argv
 from lab.conftest import MakeCluster
-from lab.install.test_init import DISTRIBUTIONS, SETTINGS, ended, fresh, typed
+from lab.install.test_init import DISTRIBUTIONS, SETTINGS, fresh_machines, output_at_end, typed
 from lab.machine import SHARED
 from lab.stories import status
 
@@ -48,7 +48,7 @@ def restart(node: Node) -> None:
 
 def said(node: Node, *words: str, token: str = "", code: int = 0) -> str:
     with typed(node, *words, token=token, start=start) as running:
-        return ended(node, running, code)
+        return output_at_end(node, running, code)
 
 
 def own(node: Node) -> dict[str, object]:
@@ -56,7 +56,7 @@ def own(node: Node) -> dict[str, object]:
 
 
 def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> None:
-    n1, n2, n3, n4 = fresh(make_cluster, 4, hypervisor=True)
+    n1, n2, n3, n4 = fresh_machines(make_cluster, 4, hypervisor=True)
     equip(n1, "vg0")
     equip(n2, "vg1", 'devices { global_filter = ["r|/dev/sdz|"] }\n')
     equip(n3, "other")
@@ -112,13 +112,13 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
 
 
 def test_a_running_cluster_gets_mirrors(make_cluster: MakeCluster) -> None:
-    n1, n2 = fresh(make_cluster, 2, hypervisor=True)
+    n1, n2 = fresh_machines(make_cluster, 2, hypervisor=True)
     token = said(n1, *INIT, "--shared-storage", SHARED).split()[-1]
     said(n2, "join", n1.address, token=token)
     for node in (n1, n2):
         equip(node, "vg0")
         with typed(node, "init", "--mirror", "vg0", start=restart, asks="restart corolistener") as running:
-            assert "This node can hold mirrors" in ended(node, running)
+            assert "This node can hold mirrors" in output_at_end(node, running)
         assert own(node) == {"mirror_group": "vg0"}
     assert f'"{SHARED}", "/dev/mirror"' in n2.cli("settings", "show").stdout
     assert status(n2)["differences"] == []

@@ -61,7 +61,7 @@ def status(host: Host) -> dict[str, Any]:
     return json.loads(said) if said else {"nodes": [], "version": None}
 
 
-def members(host: Host) -> int:
+def count_members(host: Host) -> int:
     """Return how many members this host's daemon sees."""
     return sum(node["member"] for node in status(host)["nodes"])
 
@@ -144,7 +144,7 @@ def form_pair(first: Host, second: Host, *options: str) -> None:
     second.run(join, input=token)
 
 
-def checked(host: Host, command: str = "corolistener check") -> None:
+def assert_check_passes(host: Host, command: str = "corolistener check") -> None:
     """Assert that `check` finds no error, and nothing wrong with TLS. On a busy machine, an answer may be too late for it."""
     said = host.run(command.split(), check=False).stdout
     assert "ok       settings" in said, said
@@ -161,7 +161,7 @@ def upgrade(hosts: list[Host], newer: Path) -> None:
     for each in hosts:
         each.put(newer, "/root")
         each.run(["dpkg", "--install", f"/root/{newer.name}"], timeout=BUILD_LIMIT_S)
-        wait_for(lambda each=each: status(each)["version"] == NEWER and members(each) == 3, "the new version is a member")
+        wait_for(lambda each=each: status(each)["version"] == NEWER and count_members(each) == 3, "the new version is a member")
     assert first.show("manager", "MainPID", "ActiveEnterTimestampMonotonic") == before
     assert first.holds(CLOUD_IP)
     for watch in watches:
@@ -196,7 +196,7 @@ def joins_while_the_master_dies(host: Host, master: Host, others: list[Host], wo
     living = [*others, host]
     wait_for(lambda: sum(each.holds(CLOUD_IP) for each in living) == 1, "there is a new master")
     master.power_on()
-    wait_for(lambda: all(members(each) == 4 for each in (*living, master)), "all four are members", every=0.5)
+    wait_for(lambda: all(count_members(each) == 4 for each in (*living, master)), "all four are members", every=0.5)
     wait_for(lambda: len({each.path(CONF).read_text() for each in (*living, master)}) == 1, "all have the same file")
 
 
@@ -234,7 +234,7 @@ def trio(shared_rack: Cluster) -> list[Host]:
 
     def ranked() -> list[Host]:
         hosts = {each.name: each for each in shared_rack.stations}
-        if any(members(each) != 3 for each in hosts.values()):
+        if any(count_members(each) != 3 for each in hosts.values()):
             return []
         nodes = sorted(status(shared_rack.stations[0])["nodes"], key=lambda node: -node["priority"])
         found = [hosts[node["name"]] for node in nodes]
@@ -259,7 +259,7 @@ def test_a_stale_node_backs_off_says_why_and_then_fetches_the_file(trio: list[Ho
     assert "Read-only file system" not in stale.journal("-u", "corosync"), "the unit's own pull has run"
 
     stale.run(["mount", "-o", "remount,rw,bind", "/etc/corosync"])
-    wait_for(lambda: members(stale) == 3, "the node is back", every=0.5)
+    wait_for(lambda: count_members(stale) == 3, "the node is back", every=0.5)
     assert stale.path(CONF).read_text() == first.path(CONF).read_text()
     sandbox.unlink()
     stale.run(["systemctl", "daemon-reload"])
@@ -289,7 +289,7 @@ def test_cman_tool_changes_votes_and_membership(trio: list[Host]) -> None:
     await_status("Nodes: 3")
 
     first.run([tool, "kill", "-n", second.name])
-    wait_for(lambda: members(first) == 2, "the node has left", every=0.5)
+    wait_for(lambda: count_members(first) == 2, "the node has left", every=0.5)
     second.run([tool, "join", "-w"])
     await_status("Nodes: 3")
     first.run([tool, "votes", "-v", "1"])
@@ -332,7 +332,7 @@ def test_the_cluster_survives_a_restart_and_a_shutdown_and_grows(shared_rack: Cl
     """
     first, second, third = trio
     for each in trio:
-        checked(each)
+        assert_check_passes(each)
         assert each.show("corolistener", "FragmentPath")["FragmentPath"].startswith(("/lib/", "/usr/lib/"))
     assert first.holds(CLOUD_IP)
     assert first.show("manager", "ActiveState") == {"ActiveState": "active"}
@@ -347,7 +347,7 @@ def test_the_cluster_survives_a_restart_and_a_shutdown_and_grows(shared_rack: Cl
     assert moment(first, "stopped") < moment(second, "started")
 
     first.power_on()
-    wait_for(lambda: members(first) == 3, "the host is a member again")
+    wait_for(lambda: count_members(first) == 3, "the host is a member again")
     assert not first.holds(CLOUD_IP)
     assert first.run(["cat", "/proc/sys/kernel/random/boot_id"]).stdout.strip() not in ("", boot_id)
 

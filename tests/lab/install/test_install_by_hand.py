@@ -6,7 +6,17 @@ from pathlib import Path
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.host import INDEX
-from lab.install.test_install import CLOUD_IP, CONF, EXAMPLES, SERVICE, UNSAFE, checked, install, members, with_values
+from lab.install.test_install import (
+    CLOUD_IP,
+    CONF,
+    EXAMPLES,
+    SERVICE,
+    UNSAFE,
+    assert_check_passes,
+    count_members,
+    install,
+    with_values,
+)
 from lab.install.test_install_vms import AUTHKEY, admits, migrate, start_vm
 from lab.machine import SHARED
 from lab.packages import BUILD_LIMIT_S
@@ -57,10 +67,10 @@ def test_the_page_makes_a_cluster_that_migrates_a_vm(rack: Cluster, package: Pat
         for each in hosts:
             play(each, commands)
 
-    wait_for(lambda: all(members(each) == 3 for each in hosts), "all are members", every=0.5)
+    wait_for(lambda: all(count_members(each) == 3 for each in hosts), "all are members", every=0.5)
     wait_for(lambda: sum(each.holds(CLOUD_IP) for each in hosts) == 1, "one is master")
     for each in hosts:
-        checked(each, check)
+        assert_check_passes(each, check)
         assert play(each, look).count("joined") == 3
     with rack.vm_witness() as witness:
         start_vm(rack, first, "web")

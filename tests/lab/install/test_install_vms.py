@@ -7,7 +7,7 @@ from pathlib import Path
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.hypervisor import domain_xml
-from lab.install.test_install import CONF, checked, found_cluster, members, status, upgrade
+from lab.install.test_install import CONF, assert_check_passes, count_members, found_cluster, status, upgrade
 from lab.machine import LIMIT_S
 from lab.vm_witness import VmWitness
 
@@ -21,10 +21,10 @@ def start_vm(rack: Cluster, host: Host, name: str) -> None:
     rack.storage.image(name).chmod(0o666)
     host.path("/root/vm.xml").write_text(domain_xml(name, kvm=False))
     host.run(["virsh", f"define /root/vm.xml; start {name}"])
-    wait_for(lambda: name in running(host) and rack.storage.counts(name).starts, f"{name} runs and is managed", every=0.5)
+    wait_for(lambda: name in running_vms(host) and rack.storage.counts(name).starts, f"{name} runs and is managed", every=0.5)
 
 
-def running(host: Host) -> set[str]:
+def running_vms(host: Host) -> set[str]:
     """Return the VMs that run and do not move, as this host's daemon knows."""
     listed = json.loads(host.run(["corolistener", "vm", "list", "--json"], check=False).stdout or '{"vms": []}')
     return {each["name"] for each in listed["vms"] if each["state"] == "running"}
@@ -81,7 +81,7 @@ def reboot(host: Host, witness: VmWitness) -> None:
     wait_for(lambda: not host.on, f"{host.name} has shut down", 3 * LIMIT_S)
     wait_for(lambda: all(witness.running_on(name) for name in VMS), "all VMs run")
     host.power_on()
-    wait_for(lambda: members(host) == 3 and running(host) == set(VMS), f"{host.name} is a member again", every=0.5)
+    wait_for(lambda: count_members(host) == 3 and running_vms(host) == set(VMS), f"{host.name} is a member again", every=0.5)
 
 
 def test_vms_run_through_an_upgrade_a_new_key_reboots_and_a_purge(rack: Cluster, package: Path, newer: Path) -> None:
@@ -94,7 +94,7 @@ def test_vms_run_through_an_upgrade_a_new_key_reboots_and_a_purge(rack: Cluster,
             start_vm(rack, each, name)
             assert name in each.run(["machinectl", "list"]).stdout
             assert each.show("libvirt-guests", "UnitFileState") == {"UnitFileState": "enabled"}
-        checked(first)
+        assert_check_passes(first)
 
         wait_for(lambda: all(witness.running_on(name) for name in VMS), "the witness sees all VMs")
         before = witness.intervals()

@@ -7,24 +7,24 @@ from corolistener.host.systemd import ALONE, UNITS
 from lab.cluster import SEED, Cluster, wait_for
 from lab.conftest import MakeCluster
 from lab.install.test_init import AUTHKEY, KEY, SETTINGS
-from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, runtime_versions, settled
+from lab.stories import CALM, CONF, FENCING, await_settled, everything, holds_nothing, in_force, runtime_versions
 
 
 def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
     """The master leaves. The others go on, and the machine has no file of the cluster. The two others get two_node."""
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
     n2, n4, n8 = cluster.nodes
-    settled(cluster, n4)
+    await_settled(cluster, n4)
 
     said = n4.cli("leave", "--remove", "--forget")
     assert "node 4 is removed from the cluster" in said.stdout
     assert "`corolistener config keygen --rotate`" in said.stdout
     assert "two nodes fail over only with fence agents or a quorum device" in said.stdout
     wait_for(lambda: everything(n2), "n2 is master")
-    settled(cluster, n2, [n2, n8])
+    await_settled(cluster, n2, [n2, n8])
     assert b"nodeid: 4" not in in_force(cluster, n2.config_version(), [n2, n8])
     assert runtime_versions(n2).keys() == {2, 8}
-    assert nothing(n4)
+    assert holds_nothing(n4)
     assert not [path for path in (CONF, SETTINGS, KEY, AUTHKEY, "/var/lib/corolistener") if n4.path(path).exists()]
 
     n2.cli("leave")
@@ -57,7 +57,7 @@ def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Pat
 def test_a_removed_nodes_fence_agents_reach_no_successor(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
     n2, n4, n8 = cluster.nodes
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     rest = 'program = "/bin/false"\noptions = { plug = "{node}" }\n'
     agents = "".join(f"[[fencing.agent]]\nnodes = {each}\n{rest}" for each in ([8], [2, 4, 8]))
     n4.path("/tmp/agents.toml").write_text(agents)
@@ -68,7 +68,7 @@ def test_a_removed_nodes_fence_agents_reach_no_successor(make_cluster: MakeClust
         return [each["nodes"] for each in shared["fencing"]["agent"]]
 
     n8.power_off()
-    settled(cluster, n4, [n2, n4])
+    await_settled(cluster, n4, [n2, n4])
     assert "fence agent still names" not in n4.cli("node", "remove", "8").stderr
     assert named() == [["removed-8"], [2, 4]]
     n2.cli("leave", "--remove")

@@ -11,8 +11,17 @@ from pathlib import Path
 
 from lab import manual
 from lab.cluster import NETWORK, Cluster, Host, wait_for
-from lab.install.test_install import EXAMPLES, UNSAFE, checked, install, invitation, members, status, with_values
-from lab.install.test_install_vms import migrate, running, start_vm
+from lab.install.test_install import (
+    EXAMPLES,
+    UNSAFE,
+    assert_check_passes,
+    count_members,
+    install,
+    invitation,
+    status,
+    with_values,
+)
+from lab.install.test_install_vms import migrate, running_vms, start_vm
 from lab.typist import Typist
 from lab.vm_witness import VmWitness
 
@@ -36,7 +45,7 @@ class Site:
     def whole(self) -> None:
         """Wait until all hosts that are on are members, and know that the VM runs."""
         on = [each for each in self.hosts if each.on]
-        until(lambda: all(members(each) == len(on) and "web" in running(each) for each in on), "the cluster is whole")
+        until(lambda: all(count_members(each) == len(on) and "web" in running_vms(each) for each in on), "the cluster is whole")
 
     def reinstall(self, place: int) -> Host:
         """Put a fresh machine with the package in the place of a dead host, with the same name and address."""
@@ -82,7 +91,7 @@ def change_the_address(site: Site) -> None:
     second.power_on()
     site.typist.type(wait)
     site.whole()
-    checked(second)
+    assert_check_passes(second)
     assert f'migration_host = "{second.address}"' in second.path("/etc/libvirt/qemu.conf").read_text()
     migrate("web", second, site.witness)
 
@@ -114,7 +123,7 @@ def renumber_both_hosts(site: Site) -> None:
     for host in site.hosts:
         site.typist.type(renew, on=host)
     for host in site.hosts:
-        checked(host)
+        assert_check_passes(host)
         assert "corosync.conf" not in site.typist.type("corolistener status", on=host)
     site.typist.type("corolistener vm migrate web")
 
@@ -141,13 +150,13 @@ def confirm_a_death_and_replace_the_node(site: Site) -> None:
     listing, confirm = manual.steps("troubleshooting", "A lost node is not proven off")
     nodeid = status(second)["node"]["id"]
     second.power_off()
-    until(lambda: members(first) == 1, "the node is lost")
+    until(lambda: count_members(first) == 1, "the node is lost")
     site.typist.repeat(listing)
     site.typist.type(confirm)
     until(lambda: site.witness.running_on("web") == [first.name], "the VM runs elsewhere")
     new = site.reinstall(1)
     site.admit("Replace a dead node")
-    checked(new)
+    assert_check_passes(new)
     assert status(new)["node"]["id"] == nodeid
 
 

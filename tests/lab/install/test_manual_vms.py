@@ -12,9 +12,9 @@ import pytest
 
 from lab import guest, kernel_guest, manual, receivers, uefi_guest
 from lab.cluster import Cluster, Host, wait_for
-from lab.install.test_everyday import LOCAL, shell
+from lab.install.test_everyday import LOCAL, shell_on
 from lab.install.test_install import form_pair
-from lab.install.test_install_vms import running
+from lab.install.test_install_vms import running_vms
 from lab.install.test_package import install
 from lab.install.test_whole_vm import BOOT, CONSOLE, secrets
 from lab.machine import SHARED
@@ -44,7 +44,7 @@ def found(first: Host, second: Host, package: Path) -> None:
 def start_as_cockpit_does(host: Host) -> None:
     """Start web with a disk in the pool default, the network default, an ISO and a snapshot."""
     host.path("/root/web.img").write_bytes(guest.image())
-    shell(host)(f"""
+    shell_on(host)(f"""
         qemu-img convert -O qcow2 /root/web.img {LOCAL}/web.qcow2
         truncate -s 1M {LOCAL}/install.iso
         virsh pool-define-as default dir --target {LOCAL}; virsh pool-start default
@@ -57,16 +57,16 @@ def start_as_cockpit_does(host: Host) -> None:
 
 
 def bring_in(typist: Typist, first: Host, second: Host) -> None:
-    instance = shell(first)("virsh domid web")
+    instance = shell_on(first)("virsh domid web")
     *steps, plan = manual.steps("vms", "Bring existing VMs in")
     for step in steps:
         typist.type(step)
     typist.repeat(plan, code=NO_FENCING)
-    assert shell(first)("virsh domid web") == instance
-    assert "bridge='vmbr0'" in shell(first)("virsh dumpxml web")
+    assert shell_on(first)("virsh domid web") == instance
+    assert "bridge='vmbr0'" in shell_on(first)("virsh dumpxml web")
     (remove,) = re.findall(r"`(virsh snapshot-delete .*)`", typist.type("corolistener vm show web", on=second))
     typist.type(remove)
-    shell(first)(f"rm {LOCAL}/web.qcow2")
+    shell_on(first)(f"rm {LOCAL}/web.qcow2")
     typist.type("corolistener vm migrate web --to n2")
     quoted = re.findall(r"`(virsh (?:change-media|net-).*?)`", manual.section("vms", "Bring existing VMs in"))
     assert len(quoted) == 3
@@ -86,7 +86,7 @@ def pass_devices_through(typist: Typist, first: Host) -> None:
     typist.repeat(plan, code=NO_FENCING)
 
     for host in typist.machines:  # this machine's kernel may have no USB, and libvirt needs the list of devices
-        shell(host)("mount -t tmpfs none /sys/bus; mkdir -p /sys/bus/usb/devices")
+        shell_on(host)("mount -t tmpfs none /sys/bus; mkdir -p /sys/bus/usb/devices")
     first.path("/root/usb.xml").write_text(usb)
     typist.type(attach)
     typist.type(f"{restart.command} --force")
@@ -108,7 +108,7 @@ def mail_server_of(host: Host, directory: Path) -> Iterator[None]:
     command = ["nsenter", "-t", str(host.init.pid), "-n", sys.executable, receivers.__file__, str(directory)]
     with subprocess.Popen(command) as server:
         try:
-            wait_for(lambda: ":25 " in shell(host)("ss -ltn"), "the mail server listens")
+            wait_for(lambda: ":25 " in shell_on(host)("ss -ltn"), "the mail server listens")
             yield
         finally:
             server.kill()
@@ -125,27 +125,27 @@ def days_ago(days: int) -> str:
 
 def back_up(typist: Typist, first: Host, second: Host) -> None:
     """web runs on n1. n2 has a stopped raw VM with a local disk and an odd name."""
-    shell(second)(f"""
+    shell_on(second)(f"""
         truncate -s 2M {LOCAL}/raw; qemu-io -f raw {MARK} {LOCAL}/raw
         {NEW} --name="-it's<odd>" --memory 32 --osinfo generic --network none --disk {LOCAL}/raw --noreboot
     """)
     put, schedule, run, look = manual.steps("backups", NIGHTLY)
     for host in (first, second):
-        shell(host)(f"mkdir -p {SHARED}/backup /srv/backup /etc/cron.d")
+        shell_on(host)(f"mkdir -p {SHARED}/backup /srv/backup /etc/cron.d")
         typist.type(put, on=host)
         typist.type(schedule, on=host)
         assert "/srv/backup is not mounted" in typist.type(run, on=host, code=1)
-        shell(host)(f"mount --bind {SHARED}/backup /srv/backup")
+        shell_on(host)(f"mount --bind {SHARED}/backup /srv/backup")
         assert not typist.type(run, on=host)
     typist.type(look)
-    shell(second)(f"qemu-img compare {TODAY.format('-it*')}/hda.qcow2 {LOCAL}/raw")
+    shell_on(second)(f"qemu-img compare {TODAY.format('-it*')}/hda.qcow2 {LOCAL}/raw")
     assert "Permission denied" in typist.type(f"runuser -u libvirt-qemu cat {TODAY.format('web')}/state.tar", code=1)
 
 
 def keep_and_mail(typist: Typist, second: Host, mailbox: Path) -> None:
     """web has moved to n2, where the other VM has lost its disk."""
     typist.type("corolistener vm migrate web --to n2")
-    shell(second)(f"""
+    shell_on(second)(f"""
         rm {LOCAL}/raw
         cd /srv/backup/web; mv {days_ago(0)} {days_ago(13)}; cp -a {days_ago(13)} {days_ago(14)}; mkdir {days_ago(30)}
         cd /srv/backup/-it*; mv {days_ago(0)} {days_ago(20)}; cp -a {days_ago(20)} {days_ago(21)}
@@ -155,19 +155,19 @@ def keep_and_mail(typist: Typist, second: Host, mailbox: Path) -> None:
     (mail,) = receivers.received(mailbox, "mail")
     assert mail["to"] == ["ops@example.org"]
     assert re.fullmatch(r"-it's<odd>: .*No such file.*\n", mail["body"])
-    assert shell(second)("ls /srv/backup/web").split() == [days_ago(30), days_ago(13), days_ago(0)]
-    assert shell(second)("ls /srv/backup/-it*").split() == [days_ago(20), f"{days_ago(0)}.unfinished"]
+    assert shell_on(second)("ls /srv/backup/web").split() == [days_ago(30), days_ago(13), days_ago(0)]
+    assert shell_on(second)("ls /srv/backup/-it*").split() == [days_ago(20), f"{days_ago(0)}.unfinished"]
 
 
 def boot_secrets(host: Host, command: str) -> tuple[str, ...]:
     host.path(CONSOLE).write_text("")
-    shell(host)(command)
-    wait_for(lambda: "web" in running(host), "web is managed", every=1)
+    shell_on(host)(command)
+    wait_for(lambda: "web" in running_vms(host), "web is managed", every=1)
     return secrets(host)
 
 
 def delete_web(typist: Typist, host: Host) -> None:
-    shell(host)(f"corolistener vm stop web --force; virsh undefine web --nvram --snapshots-metadata; rm {SHARED}/web*")
+    shell_on(host)(f"corolistener vm stop web --force; virsh undefine web --nvram --snapshots-metadata; rm {SHARED}/web*")
     typist.repeat(Step("n1", "corolistener vm list --names | grep -c web", ["0"]), code=1)
 
 
@@ -178,7 +178,7 @@ def test_the_backup_job_restores_a_vm_with_a_tpm(rack: Cluster, package: Path, t
     uefi_guest.build(rack.storage.directory)
     found(first, second, package)
     stop, *restore, start = (step for step in manual.steps("backups", "Restore") if step.host == "n1")
-    shell(first)(f"qemu-img create -f qcow2 {SHARED}/web.qcow2 16M; qemu-io {MARK} {SHARED}/web.qcow2")
+    shell_on(first)(f"qemu-img create -f qcow2 {SHARED}/web.qcow2 16M; qemu-io {MARK} {SHARED}/web.qcow2")
     original = boot_secrets(first, WITH_TPM)
     assert (len(original[0]), original[1]) == (16, original[0])
     with Typist(hosts) as typist:
@@ -194,14 +194,14 @@ def test_the_backup_job_restores_a_vm_with_a_tpm(rack: Cluster, package: Path, t
 
         # The VM exists, with another TPM and an overlay.
         delete_web(typist, first)
-        shell(first)(WITH_TPM)
-        wait_for(lambda: "web" in running(first), "web is managed", every=1)
+        shell_on(first)(WITH_TPM)
+        wait_for(lambda: "web" in running_vms(first), "web is managed", every=1)
         typist.type("virsh snapshot-create-as web top --disk-only")
         typist.type(f"{stop.command} --force")
         for step in restore:
             typist.type(step)
         typist.type(start)
-        assert f"{SHARED}/web.qcow2" not in shell(first)("virsh dumpxml web")
+        assert f"{SHARED}/web.qcow2" not in shell_on(first)("virsh dumpxml web")
         assert "top belongs to the former disk" in typist.type("corolistener vm show web")
         assert boot_secrets(second, f"corolistener vm relocate web --to {second.name} --force") == original
-        shell(second)(f"qemu-io -r -U -c 'read -P 7 1M 64k' {SHARED}/web-vda-restored.qcow2")
+        shell_on(second)(f"qemu-io -r -U -c 'read -P 7 1M 64k' {SHARED}/web-vda-restored.qcow2")

@@ -11,9 +11,9 @@ from corolistener.effects.vm.domain_xml import canonical_definition
 from lab import everyday, guest, host, manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.host import TRIXIE
-from lab.install.test_everyday import shell
-from lab.install.test_install import members
-from lab.install.test_install_vms import running
+from lab.install.test_everyday import shell_on
+from lab.install.test_install import count_members
+from lab.install.test_install_vms import running_vms
 from lab.install.test_manual import shut_down
 from lab.install.test_manual_vms import NEW, found
 from lab.machine import SHARED
@@ -71,8 +71,8 @@ def start_vms(machine: Host, *names: str) -> None:
     for name in names:
         start = everyday.START.format(vm=name, directory=SHARED, image=image)
         create = f"$new --name $vm --import --disk $at.qcow2,cache=none,bus=virtio {KINDS[name]}"
-        shell(machine)(f"{start}image $at.qcow2; {create}")
-    wait_for(lambda: running(machine) >= set(names), "the VMs are managed", every=1)
+        shell_on(machine)(f"{start}image $at.qcow2; {create}")
+    wait_for(lambda: running_vms(machine) >= set(names), "the VMs are managed", every=1)
 
 
 def test_vms_move_to_an_upgraded_host_and_fail_over_to_debian_12(rack: Cluster, package: Path) -> None:
@@ -91,14 +91,14 @@ def test_vms_move_to_an_upgraded_host_and_fail_over_to_debian_12(rack: Cluster, 
     new.run(["corolistener", "vm", "restart", "selected", "--force"])
     wait_for(lambda: stored_definition(old, "selected") != made["selected"], "the firmware's files are stored", every=1)
     assert [stored_definition(old, name) for name in ("q35", "watchdog")] == [made["q35"], made["watchdog"]]
-    assert "4 of 4 VMs would go" in shell(new)(f"corolistener drain {new.name} --dry-run")
-    assert "itco" in shell(new)("virsh dumpxml q35")
+    assert "4 of 4 VMs would go" in shell_on(new)(f"corolistener drain {new.name} --dry-run")
+    assert "itco" in shell_on(new)("virsh dumpxml q35")
     for name in KINDS:
-        asked = shell(new)(f"virsh dumpxml --inactive --security-info {name}")
+        asked = shell_on(new)(f"virsh dumpxml --inactive --security-info {name}")
         assert canonical_definition(new.path(f"/etc/libvirt/qemu/{name}.xml").read_text()) == canonical_definition(asked)
-    wait_for(lambda: "4 of 4 VMs" in shell(old)(f"corolistener plan --lose {new.name} || true"), "all would fit", every=1)
+    wait_for(lambda: "4 of 4 VMs" in shell_on(old)(f"corolistener plan --lose {new.name} || true"), "all would fit", every=1)
 
     new.power_off()
-    wait_for(lambda: members(old) == 1, "the host is lost", every=1)
+    wait_for(lambda: count_members(old) == 1, "the host is lost", every=1)
     old.run(["corolistener", "fence", "--confirm", new.name])
-    wait_for(lambda: set(shell(old)("virsh list --name --state-running").split()) == set(KINDS), "all boot", every=2)
+    wait_for(lambda: set(shell_on(old)("virsh list --name --state-running").split()) == set(KINDS), "all boot", every=2)

@@ -5,7 +5,7 @@ from typing import Any
 
 from lab.cluster import NETWORK, Cluster, Node, plain_conf, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, PATIENT, in_force, noted, refused, service_changes, settled, status
+from lab.stories import CALM, PATIENT, assert_refused, await_settled, in_force, noted, service_changes, status
 
 HOLE = f"{NETWORK}.250"
 
@@ -33,7 +33,7 @@ def test_a_dead_name_server(make_cluster: MakeCluster) -> None:
     """Nothing that runs notices it. Only a change that corosync would have to load is refused: it would stop the ring."""
     cluster = make_cluster(daemons=True, conf=named_conf, settings={"fencing": PATIENT}, **CALM)
     n1, n2 = cluster.nodes[:2]
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     late = [noted(node, "absent") for node in cluster.nodes]  # daemons that started slowly on a busy machine
     name_server_dies(cluster)
 
@@ -49,13 +49,13 @@ def test_a_dead_name_server(make_cluster: MakeCluster) -> None:
         wait_for(lambda node=node: node.exits("daemon"), "it has ended")  # type: ignore[misc]
         node.start_daemon()
         wait_for(lambda node=node: status(node).get("quorate"), "the new daemon works")  # type: ignore[misc]
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     assert [noted(node, "absent") for node in cluster.nodes] == late, "they were back in time"
     assert service_changes(cluster) == [("start", 1)]
 
     n2.cli("node", "edit", "3", "--priority", "5")
     before = in_force(cluster, 2)
-    assert "the resolver does not find n1, n2, n3" in refused(n2, "node", "edit", "3", "--name", "three")
+    assert "the resolver does not find n1, n2, n3" in assert_refused(n2, "node", "edit", "3", "--name", "three")
     wait_for(lambda: all(node.corosync_conf.encode() == before for node in cluster.nodes), "all files are as they were")
     assert reloads(cluster) == 0
     assert not any(noted(node, "lease-ended") for node in cluster.nodes)

@@ -13,7 +13,7 @@ from lab.hypervisor import QEMU_UID, domain_xml, give
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted
-from lab.vm_stories import checked, vms
+from lab.vm_stories import lines_of_check, vms
 from lab.vms.test_belongings import VARIABLES, furnish, with_uefi
 from lab.waiting import wait_for
 
@@ -115,7 +115,7 @@ def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():
         made.start("web", n1)
         n1.cli("vm", "stop", "web", "--force")
         assert made.cluster.storage.image("web").stat().st_uid == QEMU_UID
-        assert not [line for line in checked(n1) if "dynamic_ownership" in line]
+        assert not [line for line in lines_of_check(n1) if "dynamic_ownership" in line]
 
         hook = n1.path(HOOK).read_text()
         n1.path(HOOK).write_text(hook.replace("libvirt_hook.calls", "libvirt_hook.owners"))
@@ -134,7 +134,9 @@ def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
         n1, n2, old = made.cluster.nodes
         made.start("web", n1)
         advised = [
-            node for node in made.on if any("`corolistener hooks restore-libvirt` restores" in each for each in checked(node))
+            node
+            for node in made.on
+            if any("`corolistener hooks restore-libvirt` restores" in each for each in lines_of_check(node))
         ]
         assert advised == [old]
         for node in (old, n2):
@@ -156,7 +158,7 @@ LUN, HOOK = "/dev/shm/lun", "/etc/libvirt/hooks/qemu.d/corolistener"
 
 
 def about_disks(node: Node) -> str:
-    return "\n".join(line for line in checked(node) if "QEMU's user " in line)
+    return "\n".join(line for line in lines_of_check(node) if "QEMU's user " in line)
 
 
 @pytest.mark.skipif(bool(disk.cannot()), reason=f"no shared disk here: {disk.cannot()}")

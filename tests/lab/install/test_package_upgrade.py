@@ -6,8 +6,8 @@ from released import trees
 
 from lab import manual, packages
 from lab.cluster import wait_for
-from lab.install.test_install import checked, form_pair, found_cluster, members, status
-from lab.install.test_install_vms import migrate, running, start_vm
+from lab.install.test_install import assert_check_passes, count_members, form_pair, found_cluster, status
+from lab.install.test_install_vms import migrate, running_vms, start_vm
 from lab.machine import LIMIT_S
 from lab.typist import Typist
 
@@ -43,7 +43,7 @@ def test_no_vm_notices_an_upgrade_from_the_last_release(rack, package, package_o
             assert await_installed_version(host) != old
         assert witness.intervals() == before, "no VM was paused or moved"
 
-        checked(first)
+        assert_check_passes(first)
         migrate("web", second, witness)
         assert [witness.starts(name) for name in VMS] == [1, 1]
     witness.assert_never_twice()
@@ -61,7 +61,7 @@ def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(
         wait_for(lambda: not late.on, f"{late.name} has shut down", 3 * LIMIT_S)
 
         follow_steps([first, second], refusal_of(first, package), package)
-        wait_for(lambda: running(first) == set(VMS) and all(map(witness.running_on, VMS)), "the VMs run again", 3 * LIMIT_S)
+        wait_for(lambda: running_vms(first) == set(VMS) and all(map(witness.running_on, VMS)), "the VMs run again", 3 * LIMIT_S)
         before = witness.intervals()
 
         late.power_on()
@@ -70,11 +70,11 @@ def test_the_printed_steps_upgrade_a_cluster_cold_and_later_a_host_that_was_off(
         for each in (package_of(trees.oldest_member()), package):
             install(late, each)
             await_installed_version(late, hosts=3)
-        wait_for(lambda: [members(host) for host in hosts] == [3, 3, 3], "all hosts are members")
+        wait_for(lambda: [count_members(host) for host in hosts] == [3, 3, 3], "all hosts are members")
         assert len({status(host)["version"] for host in hosts}) == 1
         assert witness.intervals() == before, "no VM was paused or moved"
 
-        checked(first)
+        assert_check_passes(first)
         first.run(["corolistener", "settings", "set", "vms.hold_off_s=1"])
         wait_for(lambda: witness.running_on("db") == [late.name], "db has returned")
         assert [witness.starts(name) for name in VMS] == [2, 2]
@@ -117,5 +117,5 @@ def await_installed_version(host, hosts=2):
     """Return the version, when dpkg, the command and the daemon agree on it, and the host is a member."""
     version = host.run(["dpkg-query", "--show", "--showformat=${Version}", "corolistener"]).stdout.replace("~", ".")
     assert host.run(["corolistener", "--version"]).stdout == f"corolistener {version}\n"
-    wait_for(lambda: status(host)["version"] == version and members(host) == hosts, "the new version is a member")
+    wait_for(lambda: status(host)["version"] == version and count_members(host) == hosts, "the new version is a member")
     return version

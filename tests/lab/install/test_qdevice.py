@@ -7,25 +7,25 @@ from corolistener.coroconf.rewrite import without_device
 from lab import qdevice
 from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.install.test_init import DISTRIBUTIONS, INIT, ended, founded, fresh, typed
+from lab.install.test_init import DISTRIBUTIONS, INIT, found_cluster, fresh_machines, output_at_end, typed
 from lab.membership.test_config import put
 from lab.pairs import survivable
-from lab.stories import everything, in_force, master_is, noted, refused, settled, status
+from lab.stories import assert_refused, await_settled, everything, in_force, master_is, noted, status
 
 
 def test_two_fresh_nodes_get_a_quorum_device(make_cluster: MakeCluster) -> None:
-    n1, n2 = fresh(make_cluster, 2)
+    n1, n2 = fresh_machines(make_cluster, 2)
     cluster = n1.cluster
-    words, token = founded(n1)
+    words, token = found_cluster(n1)
     with typed(n2, *words, token=token) as running:
-        assert "corolistener config qdevice" in ended(n2, running), "`join` says what is missing"
+        assert "corolistener config qdevice" in output_at_end(n2, running), "`join` says what is missing"
     assert not [line for node in cluster.nodes for line in noted(node, "ledger-waits")]
     assert not survivable(n2, n1)
 
     device, add = qdevice.Qnetd(cluster, at_boot=False), ("config", "qdevice", qdevice.ADDRESS)
-    assert "corosync-qdevice-net-certutil" in refused(n2, *add)
-    assert "does corosync-qnetd run there?" in refused(n2, *add, "--no-tls", "--port", "5404")
-    assert "must run on another machine" in refused(n2, "config", "qdevice", n1.address)
+    assert "corosync-qdevice-net-certutil" in assert_refused(n2, *add)
+    assert "does corosync-qnetd run there?" in assert_refused(n2, *add, "--no-tls", "--port", "5404")
+    assert "must run on another machine" in assert_refused(n2, "config", "qdevice", n1.address)
     assert "systemctl restart corosync-qdevice" in n2.cli(*add, "--no-tls").stdout
     in_force(cluster, n2.config_version())
     for node in (n1, n2):
@@ -39,9 +39,9 @@ def test_two_fresh_nodes_get_a_quorum_device(make_cluster: MakeCluster) -> None:
     n1.power_off()  # within the time in which other changes are rolled back
     master_is(cluster, n2)
     assert "model: net" in n2.corosync_conf
-    assert "first start or remove n1" in refused(n2, "config", "qdevice", "--remove")
+    assert "first start or remove n1" in assert_refused(n2, "config", "qdevice", "--remove")
     n1.power_on(start=True)
-    settled(cluster, n2)
+    await_settled(cluster, n2)
 
     device.stop()
     wait_for(lambda: "the quorum device does not vote" in n2.cli("check", check=False).stdout, "`check` misses the device")
@@ -57,26 +57,26 @@ def test_two_fresh_nodes_get_a_quorum_device(make_cluster: MakeCluster) -> None:
 
 def join(node: Node, member: Node, token: str) -> None:
     with typed(node, "join", member.address, token=token) as running:
-        assert "run corosync-qdevice whenever corosync runs" in ended(node, running)
+        assert "run corosync-qdevice whenever corosync runs" in output_at_end(node, running)
     wait_for(lambda: survivable(member, node) and survivable(node, member), "either node could be lost")
 
 
 @pytest.mark.long
 def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluster: MakeCluster) -> None:
-    n1, n2, n3 = fresh(make_cluster, 3)
+    n1, n2, n3 = fresh_machines(make_cluster, 3)
     cluster = n1.cluster
     device = qdevice.Qnetd(cluster, fresh=True)
     init = (*INIT, "--qdevice", qdevice.ADDRESS)
     device.stop()
     for words, why in ((init, "does corosync-qnetd run there?"), ((*INIT, "--qdevice", n1.address), "is this machine")):
         with typed(n1, *words) as running:
-            (line,) = ended(n1, running, 1).splitlines()
+            (line,) = output_at_end(n1, running, 1).splitlines()
         assert why in line
     assert n1.corosync_conf == DISTRIBUTIONS
 
     device.start()
     with typed(n1, *init) as running:
-        token = ended(n1, running).split()[-1]
+        token = output_at_end(n1, running).split()[-1]
     again = n1.run([daemon_argv()[0], *init])
     assert "no file is changed" in again.stdout
     assert "not applied" not in again.stderr
@@ -103,10 +103,10 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
 
 @pytest.mark.long
 def test_a_host_outlives_both_its_peer_and_qnetd(make_cluster: MakeCluster) -> None:
-    n1, n2 = fresh(make_cluster, 2)
+    n1, n2 = fresh_machines(make_cluster, 2)
     device = qdevice.Qnetd(n1.cluster, fresh=True)
     with typed(n1, *INIT, "--qdevice", qdevice.ADDRESS) as running:
-        token = ended(n1, running).split()[-1]
+        token = output_at_end(n1, running).split()[-1]
     join(n2, n1, token)
     n1.power_off()
     master_is(n2.cluster, n2)
@@ -115,7 +115,7 @@ def test_a_host_outlives_both_its_peer_and_qnetd(make_cluster: MakeCluster) -> N
     losses = noted(n2, "quorum-lost")
     device.stop()
     wait_for(lambda: not qdevice.votes(n2), "the device's vote is gone")
-    assert "config push" in refused(n2, "node", "remove", "n1")
+    assert "config push" in assert_refused(n2, "node", "remove", "n1")
 
     n2.cli("config", "push", put(n2, without_device(n2.corosync_conf.encode())))
     n2.stop("qdevice")
@@ -127,10 +127,10 @@ def test_a_host_outlives_both_its_peer_and_qnetd(make_cluster: MakeCluster) -> N
 
 
 def test_a_namesake_gets_no_place_at_qnetd(make_cluster: MakeCluster) -> None:
-    first, second = fresh(make_cluster, 2)
+    first, second = fresh_machines(make_cluster, 2)
     qdevice.Qnetd(first.cluster)
     with typed(first, *INIT, "--qdevice", qdevice.ADDRESS) as running:
-        ended(first, running)
+        output_at_end(first, running)
     init = [daemon_argv()[0], "init", "--dry-run", "--qdevice", qdevice.ADDRESS]
     assert "serves a cluster named lab already" in second.run([*init, "--name", "lab"], check=False).stderr
     assert second.run(init).stdout != second.run(init).stdout, "equal host names give different names"
@@ -147,7 +147,7 @@ printf '#!/bin/sh\\necho "$*" >>/tmp/calls\\ncase $1 in is-*) test -e /tmp/runs;
 
 
 def test_an_init_without_a_vote_stops_the_client_that_it_has_started(make_cluster: MakeCluster) -> None:
-    (node,) = fresh(make_cluster, 1)
+    (node,) = fresh_machines(make_cluster, 1)
     qdevice.Qnetd(node.cluster)
     node.run(["sh", "-ec", SYSTEMCTL])
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from lab import guest, manual
 from lab.cluster import Cluster, Host, wait_for
-from lab.install.test_install import invitation, members
-from lab.install.test_install_vms import running
+from lab.install.test_install import count_members, invitation
+from lab.install.test_install_vms import running_vms
 from lab.machine import SHARED
 from lab.packages import BUILD_LIMIT_S
 
@@ -37,13 +37,13 @@ def test_two_fresh_hosts_fail_a_vm_over(rack: Cluster, package: Path) -> None:
     first.path("/root/web.qcow2").write_bytes(guest.image())  # raw in spite of its name, so that the counters can be read
     typed(first, copy)
     typed(first, start)
-    wait_for(lambda: "web" in running(second) and guest.counts(image).starts, "the VM runs and is managed", every=0.5)
+    wait_for(lambda: "web" in running_vms(second) and guest.counts(image).starts, "the VM runs and is managed", every=0.5)
     assert second.name in typed(first, plan, code=1)
 
     first.power_off()
-    wait_for(lambda: members(second) == 1, "the host is lost")
+    wait_for(lambda: count_members(second) == 1, "the host is lost")
     assert guest.counts(image).starts == 1
     typed(second, f"corolistener fence --confirm {first.name}")
-    wait_for(lambda: "web" in running(second) and guest.counts(image).starts == 2, "the VM runs again", every=0.5)
+    wait_for(lambda: "web" in running_vms(second) and guest.counts(image).starts == 2, "the VM runs again", every=0.5)
     assert second.name in typed(second, watch.removesuffix(" --watch"))
     assert f"runs on {second.name}" in typed(second, incident)

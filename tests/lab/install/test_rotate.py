@@ -4,19 +4,19 @@ import secrets
 
 from lab.cluster import daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.install.test_init import AUTHKEY, ended, founded, fresh, typed
-from lab.stories import CALM, in_force, put, settled, status
+from lab.install.test_init import AUTHKEY, found_cluster, fresh_machines, output_at_end, typed
+from lab.stories import CALM, await_settled, in_force, put, status
 
 ROTATE = ("config", "keygen", "--rotate")
 
 
 def test_a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation(make_cluster: MakeCluster) -> None:
     """It is the node on which the command runs. The two others go back to the old key without it."""
-    n1, n2, n3 = nodes = fresh(make_cluster, 3)
-    words, token = founded(n1)
+    n1, n2, n3 = nodes = fresh_machines(make_cluster, 3)
+    words, token = found_cluster(n1)
     for node in (n2, n3):
         with typed(node, *words, token=token) as joining:
-            ended(node, joining)
+            output_at_end(node, joining)
     program = daemon_argv()[0]
 
     def whole() -> bool:
@@ -43,7 +43,7 @@ def test_the_ring_survives_every_new_key(make_cluster: MakeCluster) -> None:
     """With corosync's defaults, the ring splits most often if its second node asks for the reload."""
     cluster = make_cluster(daemons=True, prios=(90, 100, 80), **CALM)
     master = cluster.node(2)
-    settled(cluster, master)
+    await_settled(cluster, master)
     plain, ring = master.corosync_conf, master.membership()
     for version in range(2, 8):
         key, path = secrets.token_bytes(256), f"{AUTHKEY}.{version}"

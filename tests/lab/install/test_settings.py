@@ -4,7 +4,7 @@ import json
 
 from lab.agents import PASSWORD, PROGRAM
 from lab.node import daemon_argv
-from lab.stories import PATIENT, noted, refused
+from lab.stories import PATIENT, assert_refused, noted
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -45,7 +45,7 @@ def test_an_agent_is_added_while_a_node_is_away(machine_can: None) -> None:
         assert "n2, n3: /etc/corolistener/corolistener.toml overrides fencing.margin_ms" in done.stderr
         assert (other.returncode, shown(n3)["values"]) == (0, {"vms.max_per_node": 9, "fencing.margin_ms": 400})
         assert "n2, n3: to apply vms.max_per_node, run `corolistener settings restart`" in n3.cli("check", check=False).stdout
-        assert "nothing is restarted: n1 is not a member" in refused(n2, "settings", "restart")
+        assert "nothing is restarted: n1 is not a member" in assert_refused(n2, "settings", "restart")
 
         n1.power_on(start=True)
         wait_for(lambda: noted(n1, "shared-settings", version=3) and made.capable(n1), "n1 has fetched the settings")
@@ -64,4 +64,4 @@ def test_an_agent_is_added_while_a_node_is_away(machine_can: None) -> None:
                 assert node.path(path).stat().st_mode & 0o777 == 0o600
         n2.power_off()
         wait_for(lambda: not json.loads(n1.cli("-l", "--json").stdout)["quorate"], "n1 has no quorum")
-        assert "has no quorum; nothing was changed" in refused(n1, "settings", "unset", "vms.max_per_node")
+        assert "has no quorum; nothing was changed" in assert_refused(n1, "settings", "unset", "vms.max_per_node")

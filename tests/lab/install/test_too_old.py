@@ -8,7 +8,7 @@ from released.trees import last_refused_release, oldest_member, tree
 from lab.node import Node
 from lab.stories import PATIENT, noted, status
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 TOO_OLD = last_refused_release()
 
@@ -57,7 +57,7 @@ def test_a_downgraded_node_is_named_and_joins_after_its_upgrade(machine_can: Non
         wait_for(lambda: too_old_nodes(n1) == too_old_nodes(n2) == [3], "the members name n3")
         await_members(n1, n2)
         n1.cli("vm", "migrate", "web", "--to", "n2", timeout=120)
-        stays(lambda: not has_lease(n3), "n3 gets no lease", 8, every=0.5)
+        assert_stays(lambda: not has_lease(n3), "n3 gets no lease", 8, every=0.5)
         shown = n1.cli("status", "--verbose", check=False).stdout
         print(shown)
         assert "n3 runs a release before 0.8.0" in shown
@@ -83,7 +83,7 @@ def test_the_previous_release_gets_no_lease_while_it_follows_an_old_daemon(machi
         restart_as(built(TOO_OLD), n5)
         await_members(n1, n2, n3)
         wait_for(lambda: not has_lease(n4), "the lease of n4 ends")
-        stays(lambda: not has_lease(n4) and not has_lease(n5), "neither gets a lease", 10, every=0.5)
+        assert_stays(lambda: not has_lease(n4) and not has_lease(n5), "neither gets a lease", 10, every=0.5)
         restart_as(previous, n5)
         await_members(*made.cluster.nodes)
         assert not [line for node in (n1, n2, n3) for line in noted(node, "lease-ended")]

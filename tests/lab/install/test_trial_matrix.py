@@ -4,9 +4,9 @@ import json
 
 from lab.cluster import wait_for
 from lab.host import RELEASE
-from lab.install.test_everyday import shell
-from lab.install.test_install import form_pair, members
-from lab.install.test_install_vms import running
+from lab.install.test_everyday import shell_on
+from lab.install.test_install import count_members, form_pair
+from lab.install.test_install_vms import running_vms
 from lab.install.test_package import install
 from lab.machine import SHARED, poll
 
@@ -57,17 +57,17 @@ def failing(twin):
 
 
 def remove(host, paths):
-    shell(host)(f"tar -cPf /root/removed.tar -T /dev/null {paths}; rm -rf {paths}")
+    shell_on(host)(f"tar -cPf /root/removed.tar -T /dev/null {paths}; rm -rf {paths}")
 
 
 def restore(host):
-    shell(host)("tar -xPmf /root/removed.tar")
+    shell_on(host)("tar -xPmf /root/removed.tar")
 
 
 def prepare(host, prefix):
     for name, text in DEFINITIONS.items():
         host.path(f"/root/{name}.xml").write_text(text.replace("NAME", prefix + name))
-        shell(host)(f"virsh vol-create-as vms {prefix}{name}.img 1M")
+        shell_on(host)(f"virsh vol-create-as vms {prefix}{name}.img 1M")
 
 
 def agrees(lost, spare, down):
@@ -78,31 +78,31 @@ def agrees(lost, spare, down):
 def make_the_last_attempt(first, second):
     """A host whose trial start has failed still tries a failover, and tries again when it has the package."""
     for name in DEFINITIONS.keys() - {"tpm"}:
-        shell(first)(f"virsh destroy {name}")
+        shell_on(first)(f"virsh destroy {name}")
     remove(second, "/usr/bin/swtpm")
-    wait_for(lambda: "unsupported configuration: TPM" in shell(second)("corolistener status || :"), "status warns", every=1)
+    wait_for(lambda: "unsupported configuration: TPM" in shell_on(second)("corolistener status || :"), "status warns", every=1)
     first.power_off()
-    wait_for(lambda: members(second) == 1, "the host is lost")
-    shell(second)(f"corolistener fence --confirm {first.name}")
+    wait_for(lambda: count_members(second) == 1, "the host is lost")
+    shell_on(second)(f"corolistener fence --confirm {first.name}")
     wait_for(lambda: "vm-given-up" in second.journal("-u", "corolistener"), "the last attempt is made", every=1)
     restore(second)
-    wait_for(lambda: "tpm" in running(second), "the VM starts once the package is there", 180, 1)
+    wait_for(lambda: "tpm" in running_vms(second), "the VM starts once the package is there", 180, 1)
 
 
 def test_plan_and_a_real_start_agree(rack, package):
     """The real starts are on a twin of the second host, outside the cluster."""
     first, second, twin = rack.add_hosts(3, "everyday")
     for host in (first, second, twin):
-        shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
+        shell_on(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
     for host in (first, second):
         install(host, package)
     form_pair(first, second)
     prepare(first, "")
     prepare(twin, "twin-")
     for name in DEFINITIONS:
-        shell(first)(f"virsh define /root/{name}.xml; virsh start {name}")
+        shell_on(first)(f"virsh define /root/{name}.xml; virsh start {name}")
     wait_for(lambda: agrees(first, second, set()), "all VMs are managed and tried", 120, 1)
-    shell(first)("virsh suspend uefi")  # its firmware would keep a core busy
+    shell_on(first)("virsh suspend uefi")  # its firmware would keep a core busy
 
     disagreeing = []
     for lack, paths in LACKS.items():

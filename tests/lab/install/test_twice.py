@@ -9,8 +9,8 @@ from unit.cli.test_verbs_twice import DESTRUCTIVE
 
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
-from lab.install.test_install import install, invitation, members, status
-from lab.install.test_install_vms import running, start_vm
+from lab.install.test_install import count_members, install, invitation, status
+from lab.install.test_install_vms import running_vms, start_vm
 from lab.install.test_package import HOOK
 from lab.machine import SHARED
 
@@ -52,14 +52,14 @@ def readme_commands(first: Host) -> tuple[str, str]:
 
 def apply_a_setting_beside_a_dead_node(alive: Host, dead: Host) -> None:
     dead.power_off()
-    wait_for(lambda: members(alive) == 1 and status(alive)["quorate"], "the other host goes on")
+    wait_for(lambda: count_members(alive) == 1 and status(alive)["quorate"], "the other host goes on")
     typed(alive, f"corolistener fence --confirm {dead.name}")
     wait_for(lambda: status(alive)["ledger"]["committed"] and status(alive)["config"]["rewriting"] == "idle", "all is at rest")
     repeated(alive, f"corolistener join {dead.address}")
 
     (advice,) = re.findall("to apply .*`(.*)`", typed(alive, "corolistener settings set store.retention_days=30"))
     typed(alive, advice)
-    wait_for(lambda: members(alive) == 1 and "web" in running(alive), "the daemon is back")
+    wait_for(lambda: count_members(alive) == 1 and "web" in running_vms(alive), "the daemon is back")
     assert "to apply" not in typed(alive, "corolistener settings show")
     assert "vm-suspended" not in alive.path("/var/log/corolistener.log").read_text()
 
@@ -76,7 +76,7 @@ def test_the_set_up_is_interrupted_repeated_and_begun_anew(rack: Cluster, packag
     second.run(["sh", "-c", KILLED, "sh", *shlex.split(join)], input=token)
     assert "was interrupted" in typed(second, join)
     start_vm(rack, first, "web")
-    wait_for(lambda: "web" in running(second), "the VM is managed")
+    wait_for(lambda: "web" in running_vms(second), "the VM is managed")
 
     for host, command in ((first, init), (second, join)):
         said = repeated(host, command)
@@ -98,6 +98,6 @@ def test_the_set_up_is_interrupted_repeated_and_begun_anew(rack: Cluster, packag
     typed(first, "corolistener leave --forget --yes")
     assert "in no cluster" in repeated(first, "corolistener leave --forget --yes", code=2)
     typed(second, join, invitation(typed(first, init))[1])
-    wait_for(lambda: "web" in running(second), "the new cluster manages the VM")
+    wait_for(lambda: "web" in running_vms(second), "the new cluster manages the VM")
     apply_a_setting_beside_a_dead_node(first, second)
     assert rack.storage.counts("web").starts == 1

@@ -14,7 +14,7 @@ from released.trees import last_refused_release, oldest_member, tree
 import corolistener
 from lab.machine import CHECKOUT
 from lab.node import Node
-from lab.stories import PATIENT, masters_in_log, noted, settled, status
+from lab.stories import PATIENT, await_settled, masters_in_log, noted, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
@@ -66,7 +66,7 @@ def switch(made: Vms, node: Node, release: Path | None) -> None:
     node.release = release
     node.start_daemon(supervised=True)
     wait_for(lambda: len(noted(node, "hypervisor-connected")) > connected and made.capable(node), f"{node.name} is back")
-    settled(made.cluster, master)
+    await_settled(made.cluster, master)
     loaded = node.run(["sh", "-c", "cat /proc/[0-9]*/maps 2>/dev/null | grep corosync/_cpg"]).stdout
     assert f"{release or CHECKOUT}/corolistener/" in loaded
 
@@ -198,7 +198,7 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n1)
-        settled(made.cluster, n1)
+        await_settled(made.cluster, n1)
         service = n1.service_log()
         switch(made, n3, None)
         made.start("db", n3)

@@ -10,9 +10,9 @@ import pytest
 from lab import kernel_guest, uefi_guest
 from lab.cluster import wait_for
 from lab.host import TRIXIE
-from lab.install.test_everyday import shell
-from lab.install.test_install import form_pair, members
-from lab.install.test_install_vms import running
+from lab.install.test_everyday import shell_on
+from lab.install.test_install import count_members, form_pair
+from lab.install.test_install_vms import running_vms
 from lab.install.test_package import install
 from lab.machine import SHARED
 
@@ -38,7 +38,7 @@ def secrets(host):
 
 def await_records(host):
     listed = "virsh snapshot-list web --name; virsh checkpoint-list web --name"
-    wait_for(lambda: shell(host)(listed).split() == ["before", "monday"], "libvirt lists the records", every=0.5)
+    wait_for(lambda: shell_on(host)(listed).split() == ["before", "monday"], "libvirt lists the records", every=0.5)
 
 
 def test_a_guest_keeps_all_that_it_had(rack, package):
@@ -50,33 +50,33 @@ def test_a_guest_keeps_all_that_it_had(rack, package):
     uefi_guest.build(rack.storage.directory)
     for host in (first, second):
         install(host, package)
-        shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
+        shell_on(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
     form_pair(first, second)
 
-    shell(first)(CREATE)
+    shell_on(first)(CREATE)
     variable, tpm = secrets(first)
     assert (len(variable), tpm) == (16, variable)
-    shell(first)("corolistener vm migrate web")
-    shell(second)(f"virsh snapshot-create-as web before --disk-only --diskspec vda,file={SHARED}/web.top")
-    shell(second)("virsh checkpoint-create-as web monday")
-    shell(second)(f"corolistener drain {second.name}; corolistener maintenance {second.name} off")
+    shell_on(first)("corolistener vm migrate web")
+    shell_on(second)(f"virsh snapshot-create-as web before --disk-only --diskspec vda,file={SHARED}/web.top")
+    shell_on(second)("virsh checkpoint-create-as web monday")
+    shell_on(second)(f"corolistener drain {second.name}; corolistener maintenance {second.name} off")
     await_records(first)
-    shell(first)(BACKUP.format("monday"))
+    shell_on(first)(BACKUP.format("monday"))
 
     wait_for(lambda: not any(second.path("/var/lib/libvirt/qemu/nvram").iterdir()), "the former host has nothing left")
     second.path(CONSOLE).write_text("")
     first.power_off()
-    wait_for(lambda: members(second) == 1, "the host is lost")
-    shell(second)(f"corolistener fence --confirm {first.name}")
-    wait_for(lambda: "web" in running(second), "the VM runs again", every=0.5)
+    wait_for(lambda: count_members(second) == 1, "the host is lost")
+    shell_on(second)(f"corolistener fence --confirm {first.name}")
+    wait_for(lambda: "web" in running_vms(second), "the VM runs again", every=0.5)
     assert secrets(second) == (variable, tpm)
     await_records(second)
 
     # QEMU stores a bitmap only when it closes the image. So after any crash, the chain of backups must begin anew.
     assert "broken bitmap" in second.run(["sh", "-ec", BACKUP.format("monday")], check=False).stderr
-    shell(second)("virsh checkpoint-delete web monday --metadata; virsh checkpoint-create-as web tuesday")
-    shell(second)(BACKUP.format("tuesday"))
+    shell_on(second)("virsh checkpoint-delete web monday --metadata; virsh checkpoint-create-as web tuesday")
+    shell_on(second)(BACKUP.format("tuesday"))
 
-    shell(second)("corolistener vm stop web --force; virsh checkpoint-delete web tuesday --metadata")
-    shell(second)(f"virsh snapshot-revert web before; : >{CONSOLE}; corolistener vm start web")
+    shell_on(second)("corolistener vm stop web --force; virsh checkpoint-delete web tuesday --metadata")
+    shell_on(second)(f"virsh snapshot-revert web before; : >{CONSOLE}; corolistener vm start web")
     assert secrets(second) == (variable, tpm)

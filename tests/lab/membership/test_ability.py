@@ -3,7 +3,7 @@
 from lab import beats
 from lab.cluster import SEED, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, FENCING, everything, noted, obstacles, settled
+from lab.stories import CALM, FENCING, await_settled, everything, noted, obstacles
 from lab.texts import CLOUD_IP
 
 READ_ONLY = "mount --rbind {0} {0}; mount -o remount,ro,bind {0}"
@@ -17,7 +17,7 @@ def test_no_node_with_a_read_only_directory_stays_or_becomes_master(make_cluster
     n2, n4, n8 = cluster.nodes
     beats.install(cluster.nodes)
     cluster.start_daemons()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     n4.run(["sh", "-ec", READ_ONLY.format(LOCKS)])
     n8.run(["sh", "-ec", READ_ONLY.format(STATE)])
     assert LOCKS in wait_for(lambda: noted(n2, "unable", node=4), "n4 reports that it cannot serve")[-1]

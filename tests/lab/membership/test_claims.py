@@ -4,9 +4,9 @@ import pytest
 
 from lab.cluster import Cluster, Node
 from lab.conftest import MakeCluster
-from lab.stories import FENCING, QUICK, noted, nothing, service_changes, settled, status
+from lab.stories import FENCING, QUICK, await_settled, holds_nothing, noted, service_changes, status
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 SAMPLE = """totem {
 	version: 2
@@ -48,17 +48,17 @@ def test_the_smaller_part_of_a_cold_start_does_nothing(halves: tuple[Cluster, li
     cluster, small, large = halves
     for node in cluster.nodes:
         wait_for(node.quorate, f"corosync on {node.name} says quorate")
-    settled(cluster, large[0], large)
+    await_settled(cluster, large[0], large)
     for node in small:
         [line] = wait_for(lambda node=node: noted(node, "quorum-not-enough"), f"{node.name} says why it does nothing")[:1]  # type: ignore[misc]
         assert "2 of 5" in line
-    stays(lambda: all(map(nothing, small)), "nothing is held in the smaller part", 2)
+    assert_stays(lambda: all(map(holds_nothing, small)), "nothing is held in the smaller part", 2)
     assert all(status(node)["master"] is None for node in small)
     told = small[0].cli("check", check=False)
     assert told.returncode == 1
     assert "expected_votes" in told.stdout
     cluster.heal()
-    settled(cluster, small[0])  # a first master swaps no priorities, so the first in rank takes over when it joins
+    await_settled(cluster, small[0])  # a first master swaps no priorities, so the first in rank takes over when it joins
     first, highest = large[0].nodeid, small[0].nodeid
     assert service_changes(cluster) == [("start", first), ("stop", first), ("start", highest)]
 
@@ -75,7 +75,9 @@ def test_a_corosync_that_is_restarted_with_a_sample_lets_no_vm_go_on(machine_can
         wait_for(n1.quorate, "alone it is quorate")
         n1.corosync_conf = real
         wait_for(lambda: noted(n1, "corosync-foreign"), "it says whose corosync this is")
-        stays(lambda: not made.witness.running_on("web") and nothing(n1), "the VM is suspended, and n1 has no duties", 3)
+        assert_stays(
+            lambda: not made.witness.running_on("web") and holds_nothing(n1), "the VM is suspended, and n1 has no duties", 3
+        )
         seen = status(n1)
         assert seen["foreign"]
         assert not seen["quorate"]

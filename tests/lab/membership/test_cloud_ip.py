@@ -2,9 +2,9 @@
 
 import signal
 
-from lab.cluster import CLOUD_IP, CLOUD_IP6, SEED, Cluster, Node, stays, wait_for
+from lab.cluster import CLOUD_IP, CLOUD_IP6, SEED, Cluster, Node, assert_stays, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, FENCING, everything, noted, settled
+from lab.stories import CALM, FENCING, await_settled, everything, noted
 
 
 def up(make_cluster: MakeCluster, **settings: dict[str, object]) -> Cluster:
@@ -14,7 +14,7 @@ def up(make_cluster: MakeCluster, **settings: dict[str, object]) -> Cluster:
 def test_only_good_settings_take_the_address_away(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster)
     n4 = cluster.node(4)
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     n4.ip(f"addr del {CLOUD_IP}/24 dev vmbr0")
     wait_for(lambda: noted(n4, "address-lost") and n4.holds(CLOUD_IP), "the master adds the address again")
 
@@ -24,7 +24,7 @@ def test_only_good_settings_take_the_address_away(make_cluster: MakeCluster) -> 
     hang_up(n4)
     refused = wait_for(lambda: noted(n4, "settings-kept"), "the bad file is refused with a note")
     assert "[clod]" in refused[0]
-    stays(lambda: everything(n4), "the master goes on", 1)
+    assert_stays(lambda: everything(n4), "the master goes on", 1)
     other = CLOUD_IP.replace(".100", ".101")
     settings.write_text(good.replace(CLOUD_IP, other))
     hang_up(n4)

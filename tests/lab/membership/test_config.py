@@ -9,7 +9,7 @@ import pytest
 
 from corolistener.client.session import Client
 from corolistener.errors import RequestRefused
-from lab.cluster import NETWORK, SEED, Cluster, Node, daemon_argv, stays, wait_for
+from lab.cluster import NETWORK, SEED, Cluster, Node, assert_stays, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import (
     CALM,
@@ -17,16 +17,16 @@ from lab.stories import (
     FENCING,
     FULL,
     QUICK,
+    assert_refused,
+    await_settled,
     conf_bytes,
     everything,
     in_force,
     noted,
     obstacles,
     put,
-    refused,
     runtime_versions,
     service_changes,
-    settled,
     status,
 )
 
@@ -38,7 +38,7 @@ ENTRY = "\tnode {{\n\t\tring0_addr: {}\n\t\tnodeid: {}\n\t\tprio: {}\n\t\treplic
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
     """Return VMmanager's sample, settled with n4 as master."""
     cluster = make_cluster(daemons=True, **{"settings": FENCING, **CALM, **SEED, **options})
-    settled(cluster, cluster.node(4))
+    await_settled(cluster, cluster.node(4))
     return cluster
 
 
@@ -98,9 +98,9 @@ def push_what_may_not_follow(cluster: Cluster) -> None:
     good = n8.corosync_conf
     unbalanced = good.replace("nodelist {", "nodelist ", 1)
     line = good[: good.index("nodelist {")].count("\n") + 1
-    assert refused(n8, "config", "push", put(n8, unbalanced)).startswith(f"corolistener: /tmp/new.conf:{line}: ")
+    assert assert_refused(n8, "config", "push", put(n8, unbalanced)).startswith(f"corolistener: /tmp/new.conf:{line}: ")
     without_n2 = good.replace(ENTRY.format(cluster.node(2).address, 2, 99), "")
-    assert "node 2 is running" in refused(n8, "config", "push", put(n8, without_n2))
+    assert "node 2 is running" in assert_refused(n8, "config", "push", put(n8, without_n2))
     assert not list(n8.path("/etc/corosync").glob("corosync.conf.*"))
     assert not any(noted(each, "config-offered") for each in cluster.nodes)
 
@@ -119,7 +119,9 @@ def push_without_root(node: Node) -> None:
                 session.request(verb, args)
             assert caught.value.code == "not-permitted"
         assert session.status()["master"] == 4
-    assert "/run/corolistener/admin: permission denied" in refused(node, "config", "push", put(node, text), user="nobody")
+    assert "/run/corolistener/admin: permission denied" in assert_refused(
+        node, "config", "push", put(node, text), user="nobody"
+    )
     for group, exit_status in (("nogroup", 0), ("games", 1)):  # only `[control] group` may read
         reader = ["setpriv", "--reuid=nobody", f"--regid={group}", "--clear-groups"]
         assert node.run([*reader, *daemon_argv("status")], check=False).returncode == exit_status
@@ -130,7 +132,7 @@ def push_a_new_address(cluster: Cluster) -> None:
     n2, _, n8 = cluster.nodes
     n8.ip(f"addr add {NETWORK}.99/24 dev vmbr0")  # so that corosync would start with the file
     moved = n2.corosync_conf.replace(n8.address, f"{NETWORK}.99")
-    assert "corosync did not reload" in refused(n2, "config", "push", put(n2, moved))
+    assert "corosync did not reload" in assert_refused(n2, "config", "push", put(n2, moved))
     for each in cluster.nodes:
         wait_for(lambda each=each: noted(each, "config-withdrawn", version=2), f"{each.name} has withdrawn the file")
 
@@ -142,7 +144,7 @@ def push_a_key_that_n8_lacks(cluster: Cluster) -> str:
         shell(node, f"head -c 256 /dev/urandom >{NEW_KEY}")
     lines = ("totem {", f"keyfile: {NEW_KEY}", "crypto_cipher: aes256", "crypto_hash: sha256")
     text = n4.corosync_conf.replace("totem {", "\n\t".join(lines), 1)
-    assert f"Could not open {NEW_KEY}" in refused(n4, "config", "push", put(n4, text))
+    assert f"Could not open {NEW_KEY}" in assert_refused(n4, "config", "push", put(n4, text))
     assert not n8.exits("corosync")
     return text
 
@@ -269,7 +271,7 @@ def test_a_change_that_costs_quorum_by_itself(make_cluster: MakeCluster) -> None
         return repaired and all(each["eligible"] for each in seen["nodes"]) and everything(node)
 
     master = wait_for(lambda: next(filter(is_final, cluster.nodes), None), "a master has settled, and all nodes are eligible")
-    settled(cluster, master)  # type: ignore[arg-type]
+    await_settled(cluster, master)  # type: ignore[arg-type]
     version = n4.config_version()
     assert version >= 3
     healed = in_force(cluster, version)
@@ -307,7 +309,9 @@ def test_hand_edited_files(make_cluster: MakeCluster) -> None:
     log.rename(log.with_suffix(".1"))
     n4.send("daemon", signal.SIGUSR1)  # as logrotate does
     wait_for(log.exists, "the log is opened anew")
-    stays(lambda: (conf_bytes(n2), n4.corosync_conf, n8.corosync_conf) == (before, master, slave), "nothing is spread", 2)
+    assert_stays(
+        lambda: (conf_bytes(n2), n4.corosync_conf, n8.corosync_conf) == (before, master, slave), "nothing is spread", 2
+    )
 
     n4.cli("config", "push", CONF)
     assert conf_bytes(n2) == conf_bytes(n4) == stamped(master.encode(), 2)
@@ -319,5 +323,5 @@ def test_hand_edited_files(make_cluster: MakeCluster) -> None:
     n8.cli("node", "edit", "2", "--name", "two")
     in_force(cluster, 8)
     wait_for(lambda: noted(n2, "config-edit-replaced", kept=KEPT.format("7.edited")), "n2 keeps a copy of its edit")
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert service_changes(cluster) == [("start", 4)]

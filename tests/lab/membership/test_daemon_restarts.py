@@ -4,7 +4,7 @@ import pytest
 
 from lab.audit import why_answers
 from lab.cluster import CLOUD_IP
-from lab.stories import PATIENT, masters_in_log, noted, settled, status
+from lab.stories import PATIENT, await_settled, masters_in_log, noted, status
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -23,7 +23,7 @@ def test_the_masters_daemon_is_restarted_again_and_again() -> None:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n1)
         made.start("db", n2)
-        settled(made.cluster, n1)
+        await_settled(made.cluster, n1)
         service = n1.service_log()
         starts = {name: made.witness.starts(name) for name in ("web", "db")}
         paused = len(made.witness.intervals(state="paused"))
@@ -39,8 +39,8 @@ def test_the_masters_daemon_is_restarted_again_and_again() -> None:
                 n2.cli("prepare-restart")
                 n2.stop_daemon()
                 n2.start_daemon(supervised=True)
-                settled(made.cluster, n1)
-        settled(made.cluster, n1)
+                await_settled(made.cluster, n1)
+        await_settled(made.cluster, n1)
         assert not [line for node in made.cluster.nodes for line in noted(node, "disallowed")]
         assert n1.service_log() == service, "the service never stopped"
         assert not noted(n1, "address-dropped")

@@ -14,7 +14,7 @@ from lab.clients.test_client import a_disallowed_node_has_no_ports
 from lab.cluster import Cluster, Node, in_parallel
 from lab.membership.test_votes import column
 from lab.stories import QUICK as TIMERS
-from lab.stories import noted, refused, settled
+from lab.stories import assert_refused, await_settled, noted
 from lab.vm_stories import QUICK, cared_for, settings
 from lab.waiting import wait_for
 
@@ -45,7 +45,7 @@ def five(machine_can: None) -> Iterator[Cluster]:
         cluster.start_daemons()
         cared_for(cluster.nodes[:3], "web", "db")
         wait_for(lambda: noted(cluster.node(2), "hypervisor-connected"), "node 2 can take VMs")
-        settled(cluster, cluster.node(1))
+        await_settled(cluster, cluster.node(1))
         yield cluster
         witness.assert_never_twice()
 
@@ -59,7 +59,7 @@ def vms_are_a_veto_unless_they_are_moved(node: Node) -> None:
     wait_for(lambda: node.pid("daemon") is None and node.pid("corosync") is None, "both processes are gone")
     node.start_corosync()
     node.start_daemon()
-    settled(node.cluster, node)
+    await_settled(node.cluster, node)
 
 
 def test_all_five_nodes_have_one_verdict(five: Cluster) -> None:
@@ -85,7 +85,7 @@ def test_all_five_nodes_have_one_verdict(five: Cluster) -> None:
     rings = [int(ring) for ring in re.findall(r"(?m)^ +\d +[Md] +(\d+)   \d{4}-", table)]
     assert min(rings[1:3]) > max(rings[0], *rings[3:])
     for words in (("expected", "5"), ("votes", "2")):
-        assert "while a node is disallowed (n2, n3)" in refused(n4, *words)
+        assert "while a node is disallowed (n2, n3)" in assert_refused(n4, *words)
     left = n4.cli("leave", "--remove", "--force", check=False)
     warning, refusal = left.stderr.splitlines()
     assert (left.returncode, "ends the quorum" in warning, "while a node is disallowed (n2, n3)" in refusal) == (1, True, True)

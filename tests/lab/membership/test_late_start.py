@@ -2,13 +2,13 @@
 
 from lab.cluster import wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, PATIENT, noted, settled, status
+from lab.stories import CALM, PATIENT, await_settled, noted, status
 
 
 def test_a_file_and_an_address_that_come_late(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings={"fencing": PATIENT}, **CALM)
     n1, n3 = cluster.node(1), cluster.node(3)
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     n3.stop_daemon()
     n3.stop_corosync()
 
@@ -25,7 +25,7 @@ def test_a_file_and_an_address_that_come_late(make_cluster: MakeCluster) -> None
     n3.start_corosync(wait=True)
     wait_for(lambda: status(n3).get("quorate"), "the same process works")
     assert not n3.exits("daemon")
-    settled(cluster, n1)
+    await_settled(cluster, n1)
 
     waits = noted(n3, "start-waits")
     n3.stop_daemon()

@@ -4,7 +4,7 @@ import hashlib
 
 from lab.cluster import wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, FENCING, conf_bytes, noted, put, settled, status
+from lab.stories import CALM, FENCING, await_settled, conf_bytes, noted, put, status
 from lab.texts import encrypted_conf
 
 MTU = 1000
@@ -20,7 +20,7 @@ def test_a_long_push_where_a_port_has_become_narrow(make_cluster: MakeCluster) -
     """corosync measures the paths every 30 s. Until then it loses every packet that is too large, and its ring waits."""
     cluster = make_cluster(daemons=True, conf=encrypted_conf, settings=FENCING, **CALM)
     n1, n2, _ = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     measured = [f"host: {other.nodeid}" for other in cluster.others(n1)]
     wait_for(lambda: all(told_mtu(n1.output("corosync"), host) for host in measured), "corosync has measured the paths", 120)
 
@@ -32,7 +32,7 @@ def test_a_long_push_where_a_port_has_become_narrow(make_cluster: MakeCluster) -
         assert noted(node, "lease-ended") == []
         assert status(node)["master"] == n1.nodeid
     assert cluster.unrest() == []
-    settled(cluster, n1)
+    await_settled(cluster, n1)
 
 
 def told_mtu(text: str, host: str) -> bool:

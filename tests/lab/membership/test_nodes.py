@@ -4,21 +4,21 @@ import json
 import re
 
 from corolistener.core.model.levels import PROTOCOL
-from lab.cluster import NETWORK, SEED, Cluster, Node, daemon_argv, stays, wait_for
+from lab.cluster import NETWORK, SEED, Cluster, Node, assert_stays, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.stories import (
     CALM,
     CONF,
     FENCING,
+    assert_refused,
+    await_settled,
     conf_bytes,
     everything,
+    holds_nothing,
     in_force,
     noted,
-    nothing,
-    refused,
     runtime_versions,
     service_changes,
-    settled,
     status,
 )
 
@@ -29,7 +29,7 @@ NEW = f"{NETWORK}.49"
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
     """Return VMmanager's sample, settled with n4 as master."""
     cluster = make_cluster(daemons=True, **{"settings": FENCING, **CALM, **SEED, **options})
-    settled(cluster, cluster.node(4))
+    await_settled(cluster, cluster.node(4))
     return cluster
 
 
@@ -74,7 +74,7 @@ def test_a_fourth_node_is_added_and_removed(make_cluster: MakeCluster) -> None:
     assert new.path(KEY).read_bytes() == n8.path(KEY).read_bytes()
     assert new.path(KEY).stat().st_mode & 0o777 == 0o600
     new.start_all()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     after = in_force(cluster, 2)
     assert after == before.replace(b"config_version: 1", b"config_version: 2").replace(
         b"expected_votes: 3", b"expected_votes: 4"
@@ -109,12 +109,12 @@ def entry(nodeid: int) -> bytes:
 def remove(cluster: Cluster, new: Node, before: bytes) -> None:
     """Refused while the node runs, done once it has left. Quorum is as before, and the removed node cannot join again."""
     n2, n4, _ = members = cluster.others(new)
-    assert "is running" in refused(n2, "node", "remove", "new")
+    assert "is running" in assert_refused(n2, "node", "remove", "new")
     new.stop_daemon()
     new.stop_corosync()
     wait_for(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "the new node has left")
     n2.cli("node", "remove", "new")
-    settled(cluster, n4, members)
+    await_settled(cluster, n4, members)
     assert in_force(cluster, 3, members) == before.replace(b"config_version: 1", b"config_version: 3")
     assert {expected_votes(each) for each in members} == {3}
     assert service_changes(cluster) == [("start", 4)]
@@ -126,8 +126,8 @@ def remove(cluster: Cluster, new: Node, before: bytes) -> None:
     new.start_corosync()
     new.start_daemon()
     wait_for(lambda: len(noted(new, "ring")) > rings, "the removed node runs alone")
-    stays(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "and stays outside", 2)
-    assert nothing(new)
+    assert_stays(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "and stays outside", 2)
+    assert holds_nothing(new)
     assert everything(n4)
 
 
@@ -136,21 +136,21 @@ def test_a_node_gets_a_new_address(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster)
     n2, n4, n8 = cluster.nodes
     old = n4.address
-    assert "`corolistener leave` on node 4" in refused(n2, "node", "edit", "4", "--address", NEW)
+    assert "`corolistener leave` on node 4" in assert_refused(n2, "node", "edit", "4", "--address", NEW)
     n2.cli("maintenance", "4", "on")
     n4.stop_daemon()
     n4.stop_corosync()
-    settled(cluster, n2, [n2, n8])
+    await_settled(cluster, n2, [n2, n8])
     before = in_force(cluster, 2, [n2, n8])
-    assert n8.address in refused(n2, "node", "edit", "4", "--address", n8.address, status=78)
-    assert "one address for each link" in refused(n2, "node", "edit", "4", "--address", f"{NEW},10.9.9.9", status=78)
+    assert n8.address in assert_refused(n2, "node", "edit", "4", "--address", n8.address, status=78)
+    assert "one address for each link" in assert_refused(n2, "node", "edit", "4", "--address", f"{NEW},10.9.9.9", status=78)
 
     assert f"node 4 has the address {NEW}" in n8.cli("node", "edit", "4", "--address", NEW).stdout
     expected = before.replace(f"ring0_addr: {old}".encode(), f"ring0_addr: {NEW}".encode())
     assert in_force(cluster, 4, [n2, n8]) == expected.replace(b"config_version: 2", b"config_version: 4")
     n4.ip(f"addr del {old}/24 dev vmbr0", f"addr add {NEW}/24 dev vmbr0")
     n4.start_all()
-    settled(cluster, n2)
+    await_settled(cluster, n2)
     in_force(cluster, 4)
     assert status(n4)["node"]["address"] == NEW
     assert [each["id"] for each in json.loads(n2.cli("node", "list", "--json").stdout) if each["maintenance"]] == [4]

@@ -5,7 +5,7 @@ import pytest
 from lab.run_with_dog import POISON
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 WATCHDOG_MS = 8000
 
@@ -34,7 +34,7 @@ def test_a_message_that_breaks_every_node_resets_none() -> None:
             still = not any(map(made.witness.running_on, ("web", "db")))
             return still and all(node.on and node.hypervisor.processes() == before[node.name] for node in made.cluster.nodes)
 
-        stays(quiet, "suspended with their memory, and no node is reset", WATCHDOG_MS / 1000 + 2)
+        assert_stays(quiet, "suspended with their memory, and no node is reset", WATCHDOG_MS / 1000 + 2)
         assert [node.dog.told for node in (n1, n3)] == told, "fed all the time"
 
         ran = len(made.witness.intervals("db", "running"))

@@ -8,12 +8,12 @@ from lab.stories import (
     FENCING,
     QUICK,
     READ_ONLY,
+    assert_refused,
+    await_settled,
     in_force,
     masters_in_log,
     noted,
-    refused,
     service_changes,
-    settled,
     status,
 )
 
@@ -23,7 +23,7 @@ KEY = "/etc/corolistener/key"
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
     """Return VMmanager's sample, settled with n4 as master."""
     cluster = make_cluster(daemons=True, **{"settings": FENCING, **CALM, **SEED, **options})
-    settled(cluster, cluster.node(4))
+    await_settled(cluster, cluster.node(4))
     return cluster
 
 
@@ -45,7 +45,7 @@ def test_with_pull_it_joins(make_cluster: MakeCluster) -> None:
     n4, n8 = cluster.node(4), cluster.node(8)
     text = missed(cluster, n8)
     n8.start_all(pull=True)
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert in_force(cluster, 2) == text
     assert "installed version 2" in n8.output("corosync")
     assert n8.exits("corosync") == []
@@ -72,14 +72,14 @@ def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
     line = next(line for line in found.stdout.splitlines() if line.startswith("error    versions: "))
     assert "version 1, but 2 on node" in line
     assert "`corolistener config pull`, then start corosync" in line
-    assert "Read-only file system" in refused(n8, "config", "pull")
+    assert "Read-only file system" in assert_refused(n8, "config", "pull")
     assert n8.config_version() == 1
     assert status(n2)["master"] == status(n4)["master"] == 4
 
     n8.run(["mount", "-o", "remount,rw,bind", "/etc/corosync"])
     assert n8.cli("config", "pull").stdout.startswith("installed version 2")
     n8.start_corosync()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert in_force(cluster, 2) == text
     assert masters_in_log(n4) == [4]
 
@@ -99,7 +99,7 @@ def test_a_stale_node_that_starts_again_and_again(make_cluster: MakeCluster) -> 
     n8.start_daemon()
     said = wait_for(lambda: noted(n8, "config-behind", newest=3), "the daemon has seen the newer file")
     assert "the file was fetched" in said[-1]
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     in_force(cluster, 3)
     assert masters_in_log(n4) == [4]
 
@@ -111,7 +111,7 @@ def test_without_a_key_anywhere(make_cluster: MakeCluster) -> None:
         each.path(KEY).unlink()
     cluster.start_daemons()
     n4, n8 = cluster.node(4), cluster.node(8)
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     n8.cli("node", "edit", "8", "--name", "eight")
     in_force(cluster, 2)
     said = noted(n8, "config-pull-unavailable")
@@ -132,9 +132,9 @@ def test_pull_from_nobody(make_cluster: MakeCluster) -> None:
     assert (done.returncode, done.stderr.count("\n")) == (1, 1)
     assert "nobody answered" in done.stdout
     assert n8.cli("config", "pull").stdout.startswith("nobody answered"), "the first node of all starts with its own file"
-    assert "need --from" in refused(n8, "config", "pull", "--force")
-    assert "this is no join token" in refused(n8, "config", "pull", "--from", n2.address, "--token", "x")
+    assert "need --from" in assert_refused(n8, "config", "pull", "--force")
+    assert "this is no join token" in assert_refused(n8, "config", "pull", "--from", n2.address, "--token", "x")
     n8.path(CONF).unlink()
-    assert "`config pull --from ADDRESS` asks a member" in refused(n8, "config", "pull", status=78)
+    assert "`config pull --from ADDRESS` asks a member" in assert_refused(n8, "config", "pull", status=78)
     n8.corosync_conf = "totem {\n"
-    assert f"{CONF}:1: " in refused(n8, "config", "pull", status=78)
+    assert f"{CONF}:1: " in assert_refused(n8, "config", "pull", status=78)

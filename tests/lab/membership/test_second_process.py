@@ -4,10 +4,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lab.cluster import Cluster, Node, stays, wait_for
+from lab.cluster import Cluster, Node, assert_stays, wait_for
 from lab.conftest import MakeCluster
 from lab.machine import Entered
-from lab.stories import CALM, FENCING, everything, noted, settled, status
+from lab.stories import CALM, FENCING, await_settled, everything, noted, status
 
 PROGRAM = Path(__file__).parent.with_name("second_process.py")
 HECKLER = PROGRAM.with_name("heckler.py")
@@ -30,12 +30,12 @@ def test_it_neither_speaks_nor_leaves_nor_stands_in_for_the_daemon(make_cluster:
     """A process on n3 sends invalid messages and ends. One on the master's node repeats messages, and outlives the daemon."""
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM)
     n1, n2, n3 = cluster.nodes
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     at_the_start = {node: noted(node, "absent") for node in cluster.nodes}  # a daemon that starts last is missed
     process = join_the_group(cluster, n1)
     n3.run([sys.executable, str(HECKLER), "200"], timeout=120)
     wait_for(lambda: noted(n1, "second-process", node=3), "the master has noticed the process on n3")
-    stays(lambda: everything(n1), "n1 serves", 2)
+    assert_stays(lambda: everything(n1), "n1 serves", 2)
     for node in cluster.nodes:
         for code in ("daemon-gone", "left", "lease-ended", "farewell"):
             assert noted(node, code) == []

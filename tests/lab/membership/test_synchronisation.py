@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from lab import qdevice
-from lab.cluster import Cluster, Node, stays, wait_for
-from lab.stories import FENCING, QUICK, everything, settled
+from lab.cluster import Cluster, Node, assert_stays, wait_for
+from lab.stories import FENCING, QUICK, await_settled, everything
 
 WAITS = "waiting for quorum device"
 CALLERS = """
@@ -72,9 +72,9 @@ def begin_a_long_synchronisation(node: Node, lost: Node) -> None:
 def test_the_daemon_leaves_no_request_unread(cluster: Cluster) -> None:
     n1, n2 = cluster.nodes
     cluster.start_daemons()
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     begin_a_long_synchronisation(n1, n2)
-    stays(lambda: not unread(n1), "corosync has read every request", 3, every=0.2)
+    assert_stays(lambda: not unread(n1), "corosync has read every request", 3, every=0.2)
     n1.send("qdevice", signal.SIGCONT)
     wait_for(lambda: n1.quorate() and everything(n1), "n1 goes on")
 
@@ -85,7 +85,7 @@ def test_older_connections_wait_but_votes_and_links_are_answered(cluster: Cluste
     wait_for(lambda: "connected" in n1.output("callers"), "the program is connected")
     begin_a_long_synchronisation(n1, n2)
     wait_for(lambda: "votes and links are known" in n1.output("callers"), "a fence could go on")
-    stays(lambda: not unread(n1), "corosync has read every request", 1, every=0.2)
+    assert_stays(lambda: not unread(n1), "corosync has read every request", 1, every=0.2)
     assert "all are answered" not in n1.output("callers")
     n1.send("qdevice", signal.SIGCONT)
     wait_for(lambda: "all are answered" in n1.output("callers"), "the requests that waited are sent")

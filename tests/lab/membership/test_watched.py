@@ -5,7 +5,7 @@ from typing import Any
 
 from lab.cluster import NETWORK6, Cluster, Node, plain_conf, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, noted, settled, status
+from lab.stories import CALM, await_settled, noted, status
 
 PUBLIC = "192.0.2.10"
 
@@ -59,7 +59,7 @@ def test_one_of_two_ring_links_is_down(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(conf=two_links, **CALM)
     n1, n2, n3 = cluster.nodes
     cluster.start_daemons()
-    settled(cluster, n1)
+    await_settled(cluster, n1)
     cut_link_0(n2)
     down = [{"node": 1, "other": 2, "link": 0}, {"node": 2, "other": 3, "link": 0}]
     wait_for(lambda: all(status(node)["health"]["links"] == down for node in cluster.nodes), "all nodes show both ends")

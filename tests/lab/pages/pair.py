@@ -29,7 +29,7 @@ def state_of_web(node: Node) -> str:
     return "".join(each["state"] for each in listed["vms"])
 
 
-def whole(made: Vms) -> None:
+def await_protected(made: Vms) -> None:
     """Wait until web runs, and either node could be lost."""
 
     def ready(node: Node) -> bool:
@@ -58,5 +58,5 @@ def pair(returning: bool = True, **options: Any) -> Iterator[Vms]:
     """Provide the cluster with web on n2. With `returning`, VMs return soon after a maintenance. See `empty_pair`."""
     with empty_pair(vms={"return_after_maintenance": returning, "hold_off_s": 5}, **options) as made:
         made.start("web", made.node(2))
-        whole(made)
+        await_protected(made)
         yield made

@@ -3,7 +3,7 @@
 import pytest
 
 from lab import manual
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.pages.guests import install_web, playing
 
@@ -19,8 +19,8 @@ print(key.get_name(), key.get_base64())
 
 def allow_ssh(client, server) -> None:
     """The /root of a node is that of this machine, so root gets another home."""
-    public = shell(client)(f'mkdir -p {HOME}/.ssh; cd {HOME}/.ssh; /usr/bin/python3 -c "{KEY}"')
-    shell(server)(f"""
+    public = shell_on(client)(f'mkdir -p {HOME}/.ssh; cd {HOME}/.ssh; /usr/bin/python3 -c "{KEY}"')
+    shell_on(server)(f"""
         mkdir -p {HOME}/.ssh
         echo '{public}' >{HOME}/.ssh/authorized_keys
         sed 's,:/root:,:{HOME}:,' /etc/passwd >/run/passwd

@@ -8,8 +8,8 @@ from lab.agents import Power
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
 from lab.database.test_setup import FENCING
-from lab.debian_postgres import ETC, LIMIT_S, count, sql, streaming
-from lab.stories import CALM, settled, status
+from lab.debian_postgres import ETC, LIMIT_S, count_rows, sql, streaming
+from lab.stories import CALM, await_settled, status
 from lab.typist import Typist
 
 
@@ -48,7 +48,7 @@ def go_on_with_one_server(typist: Typist, cluster: Cluster) -> None:
     typist.type(force)
     typist.play("service", "What can be lost")
     sql(n2, "insert into rows values (2)")
-    assert count(n2) == "2"
+    assert count_rows(n2) == "2"
 
 
 def test_the_page(make_cluster: MakeCluster) -> None:
@@ -58,7 +58,7 @@ def test_the_page(make_cluster: MakeCluster) -> None:
         debian.install(node, running=True)
     with Power(cluster), Typist(cluster.nodes) as typist:
         cluster.start_daemons()
-        settled(cluster, n1, limit=LIMIT_S)
+        await_settled(cluster, n1, limit=LIMIT_S)
         set_up(typist, cluster)
         typist.play("service", "Copy a standby anew")
         streaming(cluster, n1)

@@ -5,7 +5,7 @@ import pytest
 from lab import bmc, manual, sites
 from lab.agents import PASSWORD
 from lab.cluster import wait_for
-from lab.pages.pair import pair, whole
+from lab.pages.pair import await_protected, pair
 from lab.stories import status
 from lab.typist import Typist
 
@@ -44,7 +44,7 @@ def test_the_page(machine_can):
         n2.power_on(start=True)
         wait_for(lambda: status(n1)["nodes"][1]["eligible"], "n2 is back")
         typist.type("corolistener settings unset fencing.proofs")
-        whole(made)
+        await_protected(made)
 
         bmc.start(n1, n2, (623,))
         _, add, test, listing = manual.steps("fencing", "Set up a fence agent")

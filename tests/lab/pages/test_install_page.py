@@ -9,7 +9,7 @@ from lab import manual
 from lab.cluster import wait_for
 from lab.dog import Dog
 from lab.host import corosync_conf
-from lab.install.test_init import fresh
+from lab.install.test_init import fresh_machines
 from lab.install.test_install import CONF, install, invitation
 from lab.install.test_install_vms import start_vm
 from lab.typist import Typist
@@ -30,7 +30,7 @@ def begun(pool, typist, machine, step, until, given=""):
 
 def test_a_new_cluster(make_cluster):
     """Only the lab's nodes have watchdogs. They lack systemd, so the test starts their units."""
-    n1, n2 = nodes = fresh(make_cluster, 2, hypervisor=True)
+    n1, n2 = nodes = fresh_machines(make_cluster, 2, hypervisor=True)
     _, init, join = manual.steps("install", "A new cluster")
     with Typist(nodes) as typist, ThreadPoolExecutor() as pool:
 

@@ -5,7 +5,7 @@ import pytest
 from lab import manual
 from lab.clients.test_notifications import await_one, listen
 from lab.disk import Manner
-from lab.pages.pair import pair, whole
+from lab.pages.pair import await_protected, pair
 from lab.typist import Typist
 
 pytestmark = pytest.mark.long
@@ -41,7 +41,7 @@ def test_mail_a_failover_and_a_dead_switch(machine_can):
         typist.repeat(first("top"))
         typist.repeat(first("Incidents"))
         n2.power_on(start=True)
-        whole(made)
+        await_protected(made)
 
         typist.type("corolistener settings set notify.delay_s=15")
         made.cluster.disk.set(Manner.HANGS, n1, n2)
@@ -51,6 +51,6 @@ def test_mail_a_failover_and_a_dead_switch(machine_can):
         assert body.splitlines()[2].strip().startswith("bring the network back")
         n1.heal()
         made.cluster.disk.set(Manner.WORKS, n1, n2)
-        whole(made)
+        await_protected(made)
         made.runs_on("web", n1)
         typist.type(set_relay)

@@ -6,7 +6,7 @@ import pytest
 
 from lab import manual
 from lab.cluster import wait_for
-from lab.pages.pair import pair, whole
+from lab.pages.pair import await_protected, pair
 from lab.sites import LIMIT_S
 from lab.typist import Typist
 from lab.vm_stories import Vms
@@ -56,5 +56,5 @@ def test_the_tasks_boot_no_vm() -> None:
         typist.play("operations", "Work on the network, the storage or corosync")
         typist.play("operations", "Stop all decisions")
         change_the_file(made, typist)
-        whole(made)
+        await_protected(made)
         assert made.witness.starts("web") == 1

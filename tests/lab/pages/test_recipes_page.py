@@ -15,7 +15,7 @@ from lab.pages.guests import await_vm, playing
 from lab.stories import noted
 from lab.typist import Typist
 from lab.vm_stories import Vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 
@@ -97,7 +97,7 @@ def suspend_beyond_the_timeout(made: Vms, node: Node) -> None:
 
     made.cluster.cut()
     wait_for(is_paused, "the cluster suspends web", every=1)
-    stays(is_paused, "web is suspended", 1.5 * TIMEOUT_S, every=2)
+    assert_stays(is_paused, "web is suspended", 1.5 * TIMEOUT_S, every=2)
     made.cluster.heal()
 
 

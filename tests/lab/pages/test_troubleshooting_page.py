@@ -11,7 +11,7 @@ import pytest
 from lab import manual
 from lab.disk import Manner
 from lab.machine import SHARED
-from lab.pages.pair import pair, whole
+from lab.pages.pair import await_protected, pair
 from lab.sites import LIMIT_S, processes
 from lab.typist import Typist
 from lab.vm_stories import Vms
@@ -56,10 +56,10 @@ def without_the_nas(made: Vms) -> Iterator[None]:
 
 
 def web_on_n2(made: Vms, typist: Typist) -> None:
-    whole(made)
+    await_protected(made)
     if made.witness.running_on("web") != ["n2"]:
         typist.type("corolistener vm migrate web --to n2")
-        whole(made)
+        await_protected(made)
 
 
 def lose_the_switch_and_then_the_nas(made: Vms, typist: Typist) -> None:
@@ -71,10 +71,10 @@ def lose_the_switch_and_then_the_nas(made: Vms, typist: Typist) -> None:
         typist.repeat(look)
         made.cluster.heal()
     typist.repeat(listing)
-    whole(made)
+    await_protected(made)
     with without_the_nas(made):
         typist.repeat(*steps("The NAS is away"))
-    whole(made)
+    await_protected(made)
     assert processes(*made.on) == before, "web has kept its memory"
 
 
@@ -89,7 +89,7 @@ def lose_a_daemon(made: Vms, typist: Typist) -> None:
     made.runs_on("web", n1)
     n2.power_off()
     made.power.switch_on(n2)
-    whole(made)
+    await_protected(made)
     typist.repeat(*steps("A host was reset"))
 
 
@@ -117,7 +117,7 @@ def lose_a_host_and_then_the_survivor(made: Vms, typist: Typist) -> None:
     assert "its VMs will run twice and destroy their disks" in typist.type(recover)
     typist.repeat(listing)
     made.power.switch_on(n1)
-    whole(made)
+    await_protected(made)
 
 
 def test_each_fault_looks_as_shown_and_its_remedy_works() -> None:

@@ -30,7 +30,7 @@ def fetch_vms(node: Node) -> dict[str, Any]:
         return {"vms": [], "nodes": []}
 
 
-def shown(node: Node, name: str) -> dict[str, Any]:
+def vm_record(node: Node, name: str) -> dict[str, Any]:
     """Return the daemon's record of a managed VM, or {}."""
     return next((each for each in fetch_vms(node)["vms"] if each["name"] == name), {})
 
@@ -39,7 +39,7 @@ def holder(made: Vms, name: str) -> Node:
     """Wait until the cluster sees the VM running and not moving. Return its node."""
 
     def has_settled() -> Node | None:
-        vm = shown(made.on[0], name)
+        vm = vm_record(made.on[0], name)
         if vm and vm["state"] == "running" and vm["to"] is None and made.node(vm["node"]).on:
             return made.node(vm["node"])
         return None

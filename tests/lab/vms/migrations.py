@@ -6,8 +6,8 @@ import shlex
 import subprocess
 
 from lab.hypervisor import domain_xml
-from lab.install.test_everyday import shell
-from lab.vms.common import holder, shown
+from lab.install.test_everyday import shell_on
+from lab.vms.common import holder, vm_record
 from lab.waiting import wait_for
 
 FENCING = {"restart_ms": 15_000, "grace_ms": 2000, "watchdog_timeout_ms": 20_000}
@@ -27,7 +27,7 @@ def start_on_n2(made, name, transient=False, unlocked=None):
     made.cluster.storage.create_image(name)
     n2.hypervisor.define(name, domain_xml(name, unlocked=unlocked))
     if transient:
-        shell(n2)(f"virsh undefine {name}; virsh create /tmp/{name}.xml")
+        shell_on(n2)(f"virsh undefine {name}; virsh create /tmp/{name}.xml")
     else:
         n2.hypervisor.virsh("start", name)
     wait_for(lambda: made.witness.starts(name), f"{name} has booted")
@@ -46,7 +46,7 @@ def virsh_words(to, options, name):
 
 def migrate(source, to, options, name):
     source.hypervisor.virsh(*virsh_words(to, options, name), timeout=120)
-    wait_for(lambda: shown(to, name)["node"] == to.nodeid, "the cluster has followed", every=0.1)
+    wait_for(lambda: vm_record(to, name)["node"] == to.nodeid, "the cluster has followed", every=0.1)
 
 
 def refusal(source, to, options, name):
@@ -64,31 +64,31 @@ def assert_ends_on(made, name, nodes, boots):
     assert made.witness.starts(name) == boots
 
 
-def job(node, name, fact):
+def job_number(node, name, fact):
     """Return a number of `virsh domjobinfo`, or 0."""
     found = re.search(rf"(?m)^{fact}: +(\d+)", node.hypervisor.ask("domjobinfo", name).stdout)
     return int(found[1]) if found else 0
 
 
 def slow_down(node):
-    """Let the node's migrations last until `hurry`."""
-    shell(node)(SLOW)
+    """Let the node's migrations last until `unthrottle`."""
+    shell_on(node)(SLOW)
 
 
-def hurry(node):
+def unthrottle(node):
     if node.on:
         node.run(["tc", "qdisc", "del", "dev", "vmbr0", "root"], check=False)
 
 
 @contextlib.contextmanager
 def half_way(source, to, options, name):
-    """Yield the client of a migration that lasts until `hurry`."""
+    """Yield the client of a migration that lasts until `unthrottle`."""
     slow_down(source)
     client = source.popen(["virsh", *virsh_words(to, options, name)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        wait_for(lambda: job(source, name, "Iteration"), "memory is being sent", 60, 0.3)
+        wait_for(lambda: job_number(source, name, "Iteration"), "memory is being sent", 60, 0.3)
         yield client
     finally:
         client.kill()
         client.wait(30)
-        hurry(source)
+        unthrottle(source)

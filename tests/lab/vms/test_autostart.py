@@ -6,12 +6,12 @@ import pytest
 
 from corolistener.effects.vm.autostart import URGENT_S
 from lab.hypervisor import domain_xml
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.stories import noted, status
 from lab.vm_stories import vms
 from lab.vms.test_late_share import SERVER_UP, SHARE
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 NETWORK = "<network><name>lan</name><forward mode='open'/><bridge name='lan0'/><dns enable='no'/>{}</network>"
 ADDRESS = "<ip address='198.51.100.1' prefix='24'/>"
@@ -24,7 +24,7 @@ PORTAL = "import socket, time; server = socket.create_server(('127.0.0.1', 3260)
 def attach(cluster):
     node = cluster.node(1)
     node.hypervisor.add_drivers("storage", "network")
-    shell(node)(f"""
+    shell_on(node)(f"""
         rm -f /etc/fstab
         echo /run/export {SHARE} none bind >/etc/fstab
         {SERVER_UP}
@@ -77,7 +77,7 @@ def test_what_has_failed_at_boot_is_started_once(machine_can):
         wait_for(lambda: len(noted(node, "autostart-waits")) == 4, "two pools and two networks wait")
         restart_daemon(node)
         virsh("net-autostart disabled --disable")
-        shell(node)(SERVER_UP)
+        shell_on(node)(SERVER_UP)
         node.ip("address delete 203.0.113.2/24 dev vmbr0")
         node.ip("address delete 198.51.100.2/24 dev vmbr0")
         wait_for(node.hypervisor.running, "the VM runs again", every=1)
@@ -86,7 +86,7 @@ def test_what_has_failed_at_boot_is_started_once(machine_can):
         virsh("pool-destroy vms; net-destroy lan")
         node.path("/run/corolistener/autostart-pools").unlink()  # as after an upgrade from 0.4.1
         restart_daemon(node)
-        stays(
+        assert_stays(
             lambda: not virsh("pool-list --name; net-list --name").split(),
             "what the user has stopped stays so",
             URGENT_S + 1,
@@ -106,9 +106,9 @@ def test_a_pool_whose_server_is_away_does_not_cost_the_node_its_hypervisor(machi
         wait_for(lambda: noted(node, "autostart-waits"), "the pool waits")
         node.path("/run/more").mkdir()
         node.path("/run/more/iscsiadm").write_text(ISCSIADM)
-        shell(node)("chmod +x /run/more/iscsiadm; mount -t overlay -o lowerdir=/run/more:/usr/bin overlay /usr/bin")
+        shell_on(node)("chmod +x /run/more/iscsiadm; mount -t overlay -o lowerdir=/run/more:/usr/bin overlay /usr/bin")
         losses = noted(node, "hypervisor-away")
-        stays(lambda: noted(node, "hypervisor-away") == losses, "libvirt answers", 2 * URGENT_S + 1, every=1)
+        assert_stays(lambda: noted(node, "hypervisor-away") == losses, "libvirt answers", 2 * URGENT_S + 1, every=1)
         assert not node.path("/run/asked").exists(), "libvirt would keep the pool locked"
 
         node.start("portal", [sys.executable, "-c", PORTAL])
@@ -129,5 +129,5 @@ def test_a_late_share_is_declared_only_by_its_pool(machine_can, below):
         node.power_off()
         node.power_on(start=True)
         wait_for(lambda: status(node).get("health", {}).get("storages"), "the missing share is shown", every=0.5)
-        shell(node)(SERVER_UP)
+        shell_on(node)(SERVER_UP)
         wait_for(node.hypervisor.running, "the VM runs again", every=1)

@@ -9,12 +9,12 @@ import pytest
 
 from lab.cluster import wait_for
 from lab.hypervisor import DRIVERS, NAMESPACE, domain_xml
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.uefi_guest import TPM, allow_tpms, with_uefi
-from lab.vms.common import CALM, holder, shown
-from lab.vms.migrations import COCKPIT, hurry, job, migrate, slow_down
+from lab.vms.common import CALM, holder, vm_record
+from lab.vms.migrations import COCKPIT, job_number, migrate, slow_down, unthrottle
 
 VARIABLES = "/var/lib/libvirt/qemu/nvram/win_VARS.fd"
 COPIES = "/var/lib/corolistener/belongings"
@@ -39,7 +39,7 @@ def xml_of(name, devices="", **options):
 
 
 def start(made, node, name, xml):
-    shell(node)(f"qemu-img convert -O qcow2 {made.cluster.storage.create_image(name)} {SHARED}/{name}.qcow2")
+    shell_on(node)(f"qemu-img convert -O qcow2 {made.cluster.storage.create_image(name)} {SHARED}/{name}.qcow2")
     node.hypervisor.define(name, xml)
     node.hypervisor.virsh("start", name)
     made.cared_for(name)
@@ -96,23 +96,23 @@ def records_and_rules(made):
     n1, n2, _ = made.on
     start(made, n1, "db", xml_of("db"))
     n1.cli("vm", "set", "db", "--priority", "3")
-    shell(n1)("for each in z y x; do virsh snapshot-create-as db $each; done; virsh snapshot-current db y")
+    shell_on(n1)("for each in z y x; do virsh snapshot-create-as db $each; done; virsh snapshot-current db y")
     n1.cli("vm", "set", "db", "--priority", "7")
     n1.hypervisor.virsh("checkpoint-create-as", "db", "monday")
     n1.cli("vm", "migrate", "db", "--to", "n2")
     assert records(n2, "db") == ["x", "y", "z", "monday"]
-    shell(n2)("virsh snapshot-delete db x; virsh checkpoint-delete db monday")
+    shell_on(n2)("virsh snapshot-delete db x; virsh checkpoint-delete db monday")
     n1.cli("vm", "migrate", "db", "--to", "n3")
     yield
     node = holder(made, "db")
     wait_for(lambda: records(node, "db") == ["y", "z"], "the records are back")
-    assert shell(node)("virsh snapshot-current db --name; virsh snapshot-parent db y").split() == ["y", "z"]
+    assert shell_on(node)("virsh snapshot-current db --name; virsh snapshot-parent db y").split() == ["y", "z"]
     node.hypervisor.virsh("snapshot-revert", "db", "z")
     wait_for(lambda: 'priority="7"' in node.hypervisor.virsh("dumpxml", "db", "--inactive"), "the rule has survived")
     node.hypervisor.define("db", xml_of("db"))
     wait_for(lambda: 'priority="7"' in node.hypervisor.virsh("dumpxml", "db", "--inactive"), "the rule has survived")
     node.cli("vm", "set", "db", "--priority", "0")
-    wait_for(lambda: shown(node, "db")["priority"] == 0, "the rule is removed")
+    wait_for(lambda: vm_record(node, "db")["priority"] == 0, "the rule is removed")
 
 
 @contextlib.contextmanager
@@ -122,7 +122,7 @@ def a_lost_copy(made):
     start(made, n3, "blank", xml_of("blank", TPM))
     key = tpm_key(n3, "blank")
     n1.cli("vm", "stop", "blank", "--force")
-    wait_for(lambda: not shown(n1, "blank")["bound"], "it is copied")
+    wait_for(lambda: not vm_record(n1, "blank")["bound"], "it is copied")
     yield
     for node in (n1, n2):
         shutil.rmtree(node.path(f"{COPIES}/{uuid5(NAMESPACE, 'blank')}"))
@@ -163,9 +163,9 @@ def test_the_source_keeps_the_tpm_for_a_target_that_dies_at_the_arrival(made):
         n3.hypervisor.virsh("checkpoint-create-as", "tied", "monday")
         slow_down(n3)
         n1.cli("vm", "migrate", "tied", "--to", "n2", "--no-wait")
-        wait_for(lambda: job(n3, "tied", "Iteration"), "memory is being sent", every=0.3)
+        wait_for(lambda: job_number(n3, "tied", "Iteration"), "memory is being sent", every=0.3)
         n2.pause_daemon()
-        hurry(n3)
+        unthrottle(n3)
         wait_for(lambda: not n3.hypervisor.processes(), "it has left")
         n2.power_off()
         assert holder(made, "tied") is n3
@@ -198,7 +198,7 @@ def test_a_vm_is_replaced_in_one_go(made):
     for _ in range(3):
         n2.hypervisor.virsh("destroy again; undefine again; define /tmp/new.xml; start again")
         uuid = n2.hypervisor.virsh("domuuid", "again").strip()
-        wait_for(lambda uuid=uuid: shown(n1, "again").get("uuid") == uuid, "the new VM is managed")
+        wait_for(lambda uuid=uuid: vm_record(n1, "again").get("uuid") == uuid, "the new VM is managed")
     assert holder(made, "again") is n2
     assert not noted(n2, "broken")
 
@@ -208,17 +208,17 @@ def test_a_new_volume_moves_and_a_secret_needs_its_value(made):
     n1, n2, n3 = made.on
     secret = "5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30"
     for node in made.on:
-        shell(node)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms")
-        shell(node)(f"""echo '<secret private="yes"><uuid>{secret}</uuid></secret>' | virsh secret-define /dev/stdin""")
+        shell_on(node)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms")
+        shell_on(node)(f"""echo '<secret private="yes"><uuid>{secret}</uuid></secret>' | virsh secret-define /dev/stdin""")
     for node in (n2, n3):
         node.hypervisor.virsh("secret-set-value", secret, "c2VjcmV0")
     n3.hypervisor.virsh("vol-create-as", "vms", "vault.qcow2", "1M", "--format", "qcow2")
     xml = xml_of("vault", TPM.replace("/></tpm>", f"><encryption secret='{secret}'/></backend></tpm>"))
     xml = xml.replace("<disk type='file'", "<disk type='volume'")
     start(made, n3, "vault", xml.replace(f"file='{SHARED}/vault.qcow2'", "pool='vms' volume='vault.qcow2'"))
-    wait_for(lambda: shown(n1, "vault")["lacks"] == [{"node": 1, "need": f"secret {secret}"}], "n1 lacks the value")
+    wait_for(lambda: vm_record(n1, "vault")["lacks"] == [{"node": 1, "need": f"secret {secret}"}], "n1 lacks the value")
     n1.hypervisor.virsh("secret-set-value", secret, "c2VjcmV0")
-    wait_for(lambda: not shown(n1, "vault")["lacks"], "n1 has the value")
+    wait_for(lambda: not vm_record(n1, "vault")["lacks"], "n1 has the value")
     n1.cli("vm", "migrate", "vault", "--to", "n2")
     n1.cli("vm", "stop", "vault", "--force")
     n1.cli("vm", "start", "vault", "--on", "n1")

@@ -6,7 +6,7 @@ import pytest
 
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 
 @pytest.fixture(autouse=True)
@@ -24,7 +24,9 @@ def test_a_node_that_leaves_while_libvirt_is_away_says_no_farewell() -> None:
         n2.path("/run/lab/daemon.stop").touch()  # as systemd does at a stop: the supervisor must not restart it
         for _ in range(2):
             n2.send("daemon", signal.SIGTERM)  # a second SIGTERM means: do not wait until the VMs are moved off
-            stays(lambda: "web" in n2.hypervisor.processes() or not n2.on, "nothing ends its VM but the end of the node", 1)
+            assert_stays(
+                lambda: "web" in n2.hypervisor.processes() or not n2.on, "nothing ends its VM but the end of the node", 1
+            )
         home = made.runs_on("web", n1, n3)
         assert n2.dog is not None
         assert n2.dog.bitten

@@ -7,7 +7,7 @@ from lab.install.test_upgrade import one_ledger
 from lab.node import Node
 from lab.stories import noted
 from lab.vm_stories import vms
-from lab.vms.common import shown, start_defined
+from lab.vms.common import start_defined, vm_record
 from lab.waiting import wait_for
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
 
 def set_boot_wait(node: Node, name: str, word: str, seconds: int) -> None:
     node.cli("vm", "set", name, "--boot-wait", word)
-    wait_for(lambda: shown(node, name)["boot_wait_s"] == seconds, "the row has the boot wait")
+    wait_for(lambda: vm_record(node, name)["boot_wait_s"] == seconds, "the row has the boot wait")
 
 
 def test_a_later_vm_starts_when_the_agent_connects() -> None:
@@ -32,7 +32,7 @@ def test_a_later_vm_starts_when_the_agent_connects() -> None:
         n3.power_off()
         made.runs_on("db", n1)
         wait_for(lambda: "waits for the boot of db" in n2.cli("why", "vm", "web", check=False).stdout, "why names db")
-        assert shown(n2, "db")["booting"]
+        assert vm_record(n2, "db")["booting"]
         impatient = n2.cli("vm", "start", "web", "--timeout", "2", check=False)
         assert impatient.returncode == 3
         assert not noted(n2, "vm-started", vm="web")

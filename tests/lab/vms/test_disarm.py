@@ -7,7 +7,7 @@ import pytest
 from lab.node import Node
 from lab.stories import noted, status
 from lab.vm_stories import WATCHDOG_MS, vms
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 OUTAGE_S = WATCHDOG_MS / 1000 + 1
 
@@ -52,11 +52,11 @@ def test_all_links_are_cut_and_no_vm_is_paused() -> None:
         n2.stop_daemon()
         n3.stop_daemon()
         n3.stop_corosync()
-        stays(undisturbed, "the VMs run without daemons", OUTAGE_S)
+        assert_stays(undisturbed, "the VMs run without daemons", OUTAGE_S)
         n3.start_corosync()
         for node in nodes:
             node.start_daemon()
-        stays(undisturbed, "the VMs run without a quorum", OUTAGE_S)
+        assert_stays(undisturbed, "the VMs run without a quorum", OUTAGE_S)
         assert all(map(unwatched, nodes))
         assert "new <b>switches</b>" in n1.cli("status").stdout.splitlines()[0]
 

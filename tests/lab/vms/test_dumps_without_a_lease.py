@@ -5,7 +5,7 @@ import os
 import pytest
 
 from lab.hypervisor import domain_xml
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.vm_stories import vms
@@ -16,7 +16,7 @@ from lab.vms.migrations import (
     FENCING,
     await_label,
 )
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 HELPER = "/usr/lib/libvirt/libvirt_iohelper"
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -49,7 +49,7 @@ def test_a_suspend_counts_only_after_the_dump():
             node.hypervisor.define(name, domain_xml(name, arguments=NOISE).replace("</devices>", WATCHDOG))
             node.hypervisor.virsh("start", name)
             await_label(node, name)
-            shell(node)(SLOW_DISK)
+            shell_on(node)(SLOW_DISK)
         with hosts["live"].popen(["virsh", "-c", "qemu:///system", "dump", "--live", "live", "/tmp/dump"]):
             hosts["dog"].hypervisor.virsh("qemu-monitor-command", "--hmp", "dog", "o /b 0x443 14")
             wait_for(lambda: state(hosts["dog"], "dog") == "paused (watchdog)", "the guest's watchdog has fired")
@@ -59,4 +59,4 @@ def test_a_suspend_counts_only_after_the_dump():
         assert noted(hosts["live"], "vm-job-aborted", vm="live", job="dump")
         wait_for(lambda: noted(hosts["dog"], "vm-failed", operation="suspend"), "libvirt cannot abort a watchdog's dump")
         assert not noted(hosts["dog"], "vm-suspended")
-        stays(lambda: state(hosts["live"], "live") == "paused (user)", "the guest stays paused", 3)
+        assert_stays(lambda: state(hosts["live"], "live") == "paused (user)", "the guest stays paused", 3)

@@ -8,7 +8,7 @@ import pytest
 from corolistener.effects.vm.jobs import OWN
 from lab.fencing.test_drift import await_tie
 from lab.fencing.test_hold import holds
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.stories import noted
 from lab.uefi_guest import TPM, allow_tpms
 from lab.vm_stories import vms
@@ -16,8 +16,8 @@ from lab.vms import last_answer
 from lab.vms.common import (
     CALM,
     delete_vms,
-    shown,
     start_defined,
+    vm_record,
     with_devices,
 )
 from lab.vms.migrations import (
@@ -25,10 +25,10 @@ from lab.vms.migrations import (
     VIRT_MANAGER,
     await_label,
     half_way,
-    hurry,
-    job,
+    job_number,
     slow_down,
     start_on_n2,
+    unthrottle,
     virsh_words,
 )
 from lab.vms.test_belongings import furnish, tpm_key
@@ -67,14 +67,14 @@ def migrate(source, to, options, name):
 
 
 def assert_has_left(made, name):
-    wait_for(lambda: shown(made.node(1), name).get("left"), f"{name} has left", 60, 0.2)
+    wait_for(lambda: vm_record(made.node(1), name).get("left"), f"{name} has left", 60, 0.2)
     assert not any(name in node.hypervisor.processes() for node in made.on)
     assert made.witness.starts(name) == 1
 
 
 def await_protection(made, node, name):
     wanted = {"node": node.nodeid, "state": "running", "on": True, "advice": ""}
-    wait_for(lambda: wanted.items() <= shown(made.node(1), name).items(), f"{name} is protected on {node.name}", 60, 0.2)
+    wait_for(lambda: wanted.items() <= vm_record(made.node(1), name).items(), f"{name} is protected on {node.name}", 60, 0.2)
 
 
 def lose_daemon(master, node):
@@ -112,18 +112,18 @@ def test_a_crash_half_way_is_no_departure_and_libvirt_shows_the_options_of_a_mov
     n1, n2, n3 = made.on
     start_on_n2(made, "db")
     with half_way(n2, other, "--p2p", "db"):
-        wait_for(lambda: "migrating out" in shown(n1, "db")["advice"], "the ledger has the mark", 60, 0.2)
-        shell(n2)("kill -KILL $(cat /run/libvirt/qemu/db.pid)")
-        hurry(n2)
+        wait_for(lambda: "migrating out" in vm_record(n1, "db")["advice"], "the ledger has the mark", 60, 0.2)
+        shell_on(n2)("kill -KILL $(cat /run/libvirt/qemu/db.pid)")
+        unthrottle(n2)
         wait_for(lambda: made.witness.starts("db") == 2, "db boots again", 60)
     await_protection(made, n2, "db")
     wait_for(lambda: not other.hypervisor.processes(), "the target has given up")
 
     slow_down(n2)
     n1.cli("vm", "migrate", "db", "--to", "n3", "--no-wait")
-    wait_for(lambda: job(n2, "db", "Iteration"), "memory is being sent", 60, 0.3)
+    wait_for(lambda: job_number(n2, "db", "Iteration"), "memory is being sent", 60, 0.3)
     flags = re.search(r"async='migration out'.* flags='(\w+)'", n2.path("/run/libvirt/qemu/db.xml").read_text())
-    hurry(n2)
+    unthrottle(n2)
     assert int(flags[1], 16) & OWN == OWN
     await_protection(made, n3, "db")
 
@@ -133,7 +133,7 @@ def test_an_instance_without_a_label_leaves_while_the_daemon_is_stopped(made, ot
     n1, n2, _ = made.on
     start_on_n2(made, "bare")
     n1.cli("disarm", "--reason", "work")
-    shell(n2)("kill -KILL $(cat /run/libvirt/qemu/bare.pid)")
+    shell_on(n2)("kill -KILL $(cat /run/libvirt/qemu/bare.pid)")
     wait_for(lambda: "shut off" in n2.hypervisor.virsh("domstate", "bare"), "libvirt has noticed the crash")
     n2.hypervisor.virsh("start", "bare")
     wait_for(lambda: made.witness.starts("bare") == 2, "it has booted again")
@@ -142,7 +142,7 @@ def test_an_instance_without_a_label_leaves_while_the_daemon_is_stopped(made, ot
     n2.start_daemon(supervised=True)
     wait_for(lambda: made.capable(n2), "the daemon of n2 works")
     n1.cli("arm")
-    wait_for(lambda: shown(n1, "bare")["left"] or n2.hypervisor.processes(), "the cluster has decided", 60, 0.2)
+    wait_for(lambda: vm_record(n1, "bare")["left"] or n2.hypervisor.processes(), "the cluster has decided", 60, 0.2)
     assert not n2.hypervisor.processes()
 
 
@@ -154,13 +154,13 @@ def test_a_source_that_has_missed_the_answer_without_a_daemon_is_not_resumed(mad
     start_relay(other, instead="sleep 60")
     lose_daemon(n1, n2)
     where = f"qemu+tcp://{other.address}:{last_answer.PORT}/system tcp://{other.address}"
-    shell(n2)(f"virsh migrate --live --unsafe mail {where} >/dev/null 2>&1 & echo $! >/tmp/client")
+    shell_on(n2)(f"virsh migrate --live --unsafe mail {where} >/dev/null 2>&1 & echo $! >/tmp/client")
     made.witness.await_running("mail", other)
-    shell(n2)("kill -KILL $(cat /tmp/client)")
+    shell_on(n2)("kill -KILL $(cat /tmp/client)")
     wait_for(lambda: "None" in n2.hypervisor.virsh("domjobinfo", "mail"), "libvirt has given up")
     await_tie(n1, "mail")
     n2.start_daemon(supervised=True)
-    wait_for(lambda: "may have left" in shown(n1, "mail")["advice"], "the ledger has the mark", 60, 0.2)
+    wait_for(lambda: "may have left" in vm_record(n1, "mail")["advice"], "the ledger has the mark", 60, 0.2)
     assert "paused" in n2.hypervisor.virsh("domstate", "mail")
 
 
@@ -203,7 +203,7 @@ def test_the_new_host_joins_with_the_vm_and_its_overlay():
         start_on_n2(made, "web")
         new = add_outsider(made)
         migrate(n2, new, COCKPIT, "web")
-        wait_for(lambda: shown(n1, "web")["left"], "web has left", 60, 0.2)
+        wait_for(lambda: vm_record(n1, "web")["left"], "web has left", 60, 0.2)
         new.hypervisor.virsh("snapshot-create-as", "web", "nightly", "--disk-only")
         made.witness.stop()  # it reads the image, which the guest no longer writes
         process = new.hypervisor.processes()["web"]

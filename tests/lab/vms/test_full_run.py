@@ -4,7 +4,7 @@ import pytest
 
 from lab.machine import SHARED
 from lab.stories import status
-from lab.vm_stories import checked, vms
+from lab.vm_stories import lines_of_check, vms
 from lab.waiting import wait_for
 
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -35,14 +35,14 @@ def test_a_vm_that_stops_meanwhile_can_return():
         n1, n2 = made.cluster.nodes
         made.start("web", n2)
         assert "No space left" in n2.run(["sh", "-c", FILL], check=False).stderr
-        assert any(line.startswith("error    room: /run: ") for line in checked(n2))
+        assert any(line.startswith("error    room: /run: ") for line in lines_of_check(n2))
         wait_for(lambda: reports(n1) == [2], "n2 has reported the finding")
         assert "n2 is short of room for runtime files: /run: " in n1.cli("status", check=False).stdout
 
         n1.cli("vm", "stop", "web", "--force")
         wait_for(lambda: f"{SHARED}/web" not in n2.run(["findmnt", "-l"]).stdout, "the image has no mount over it")
         n2.run(["rm", "-r", "/run/junk"])
-        checked(n2)
+        lines_of_check(n2)
         wait_for(lambda: not reports(n1), "the problem is over")
         n1.cli("vm", "start", "web", "--on", "n2")
         made.runs_on("web", n2)

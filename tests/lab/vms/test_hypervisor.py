@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.cluster import CHECKOUT, Cluster, LabError, stays, wait_for
+from lab.cluster import CHECKOUT, Cluster, LabError, assert_stays, wait_for
 from lab.hypervisor import CAPABILITIES, Hypervisor, domain_xml
 
 UNLOCKED, SHARED_LOCK = ("file.locking=off", ""), ("", "share-rw=on")
@@ -88,7 +88,7 @@ def test_a_vm_executes_stands_still_and_turns_itself_off(make_cluster):
         assert (one.states(), one.running()) == ({"web": "paused"}, set())
         assert list(one.processes()) == ["web"]
         count = cluster.storage.counts("web")
-        stays(lambda: cluster.storage.counts("web") == count, "the guest stands still", 0.5)
+        assert_stays(lambda: cluster.storage.counts("web") == count, "the guest stands still", 0.5)
         one.virsh("resume", "web")
         witness.await_running("web", node)
         counting(cluster)

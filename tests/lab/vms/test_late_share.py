@@ -1,6 +1,6 @@
 """The host boots before its NAS. A bind mount whose source appears late is the share."""
 
-from lab.install.test_everyday import reboot, shell
+from lab.install.test_everyday import reboot, shell_on
 from lab.install.test_package import install
 from lab.machine import SHARED
 from lab.waiting import wait_for
@@ -22,7 +22,7 @@ WantedBy=multi-user.target
 
 def test_a_mount_unit_is_started_late_and_outlasts_the_daemon(rack, package):
     (host,) = rack.add_hosts(1, "vms")
-    sh = shell(host)
+    sh = shell_on(host)
     install(host, package)
     unit = sh(f"systemd-escape --path --suffix=mount '{ODD}'").strip()
     host.path(f"/etc/systemd/system/{unit}").write_text(UNIT)

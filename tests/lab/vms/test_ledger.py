@@ -9,7 +9,7 @@ import pytest
 
 from lab.cluster import SEED, Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import FENCING, QUICK, everything, noted, refused, settled, status
+from lab.stories import FENCING, QUICK, assert_refused, await_settled, everything, noted, status
 
 FILE = "/var/lib/corolistener/ledger.sqlite"
 REASON = "the rack smells of smoke"
@@ -22,7 +22,7 @@ def cluster(make_cluster: MakeCluster) -> Cluster:
     made = make_cluster(settings=FENCING, corosync=False, **QUICK, **SEED)
     for node in made.nodes:
         node.start_all()
-    settled(made, made.node(4))
+    await_settled(made, made.node(4))
     return made
 
 
@@ -80,8 +80,8 @@ def test_a_panic_outlives_a_killed_daemon_a_loss_of_all_power_and_a_damaged_file
     n2, _, n8 = cluster.nodes
     version = agreed(cluster.nodes)
     assert {node.path(FILE).stat().st_mode & 0o777 for node in cluster.nodes} == {0o600}
-    assert "there is no panic" in refused(n2, "recover")
-    assert "permission denied" in refused(n2, "panic", "--reason", "mischief", user="nobody")
+    assert "there is no panic" in assert_refused(n2, "recover")
+    assert "permission denied" in assert_refused(n2, "panic", "--reason", "mischief", user="nobody")
     n8.cli("panic", "--reason", REASON)
     in_panic(cluster.nodes, REASON)
     assert REASON in n2.cli("-l").stderr

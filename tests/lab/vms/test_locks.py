@@ -4,7 +4,7 @@ import pytest
 
 from lab.machine import SHARED
 from lab.stories import noted
-from lab.vm_stories import checked, vms
+from lab.vm_stories import lines_of_check, vms
 from lab.waiting import wait_for
 
 HOOK = f"{SHARED}/hook"
@@ -23,7 +23,7 @@ def test_the_new_node_of_a_vm_has_the_lost_node_released() -> None:
         hook.write_text(f'#!/bin/sh\necho "$(hostname) $*" >>{SHARED}/asked\n')
         hook.chmod(0o755)
         made.start("web", n3)
-        assert f"ok       locks: {SHARED}: this node sees the lock that n3 holds on {SHARED}/web.img" in checked(n1)
+        assert f"ok       locks: {SHARED}: this node sees the lock that n3 holds on {SHARED}/web.img" in lines_of_check(n1)
         assert not asked.exists()
         n3.power_off()
         heir = made.runs_on("web", n1, n2)

@@ -13,8 +13,8 @@ from lab.machine import SHARED
 from lab.stories import noted
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
-from lab.vms.common import fetch_vms, shown
-from lab.waiting import stays, wait_for
+from lab.vms.common import fetch_vms, vm_record
+from lab.waiting import assert_stays, wait_for
 
 JOBS = {
     "snapshot": "snapshot-create-as snapshot nightly",
@@ -50,7 +50,7 @@ class Busy:
         wait_for(self._are_pauses_known, "the cluster knows the jobs that pause a guest")
 
     def _are_pauses_known(self):
-        return all(shown(self.others[0], name)["pause"] == "busy" for name in ("snapshot", "revert", "save", "dump"))
+        return all(vm_record(self.others[0], name)["pause"] == "busy" for name in ("snapshot", "revert", "save", "dump"))
 
     def has_job(self, name):
         try:
@@ -124,7 +124,7 @@ def test_a_short_outage_and_a_restart_of_libvirtd(busy):
 @pytest.mark.quiet("vm-not-moved")
 def test_the_jobs_outlast_the_daemons_reads_and_a_drain_waits_for_them(busy):
     busy.others[0].cli("drain", busy.node.name, "--no-wait")
-    stays(lambda: all(map(busy.has_job, JOBS)), "the jobs go on", LOOK_S + 2)
+    assert_stays(lambda: all(map(busy.has_job, JOBS)), "the jobs go on", LOOK_S + 2)
     busy.finish()
     assert busy.done == set(JOBS)
     busy.await_on(*busy.others)

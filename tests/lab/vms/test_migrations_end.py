@@ -10,7 +10,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.membership.test_watched import cut_link_0
 from lab.node import Node
-from lab.stories import noted, refused
+from lab.stories import assert_refused, noted
 from lab.texts import NETWORK6
 from lab.vm_stories import Vms
 from lab.vms.common import (
@@ -19,7 +19,7 @@ from lab.vms.common import (
 )
 from lab.vms.migrations import (
     FENCING,
-    job,
+    job_number,
 )
 from lab.waiting import wait_for
 
@@ -74,9 +74,9 @@ def test_a_busy_guests_migration_is_cancelled_given_up_and_stalls(made: Vms) -> 
     assert "is not migrating" in n1.cli("vm", "migrate", "busy", "--cancel", check=False).stderr
 
     n1.cli("vm", "migrate", "busy", "--to", "n2", "--no-wait")
-    wait_for(lambda: job(n3, "busy", "Auto converge throttle"), "QEMU slows the guest down", every=0.3)
+    wait_for(lambda: job_number(n3, "busy", "Auto converge throttle"), "QEMU slows the guest down", every=0.3)
     restart_daemon(made, n3)
-    assert job(n3, "busy", "Iteration") > 2, "the migration has outlived the daemon"
+    assert job_number(n3, "busy", "Iteration") > 2, "the migration has outlived the daemon"
     assert n2.cli("vm", "migrate", "busy", "--cancel").stdout.endswith("busy stays on n3\n")
     assert_untouched(made, n3, "busy", pid)
 
@@ -86,7 +86,7 @@ def test_a_busy_guests_migration_is_cancelled_given_up_and_stalls(made: Vms) -> 
     assert_untouched(made, n3, "busy", pid)
 
     n1.cli("vm", "migrate", "busy", "--to", "n2", "--no-wait")
-    wait_for(lambda: job(n3, "busy", "Iteration"), "memory is being sent", every=0.3)
+    wait_for(lambda: job_number(n3, "busy", "Iteration"), "memory is being sent", every=0.3)
     cut_link_0(n3)  # only the migration network uses IPv6
     try:
         (line,) = wait_for(lambda: noted(n1, "vm-not-moved", vm="busy")[2:], "it is given up", 120, 0.3)
@@ -114,8 +114,8 @@ def test_a_drain_names_the_jobs_on_disks_and_goes_on_after_them(made: Vms) -> No
         return all(each in planned for each in ("running a backup", "hda has a block job", "hda is being copied"))
 
     wait_for(knows_all_jobs, "the jobs are known")
-    assert "domjobabort saved" in refused(n1, "vm", "migrate", "saved")
-    assert "blockjob --abort pulled hda" in refused(n1, "vm", "migrate", "pulled")
+    assert "domjobabort saved" in assert_refused(n1, "vm", "migrate", "saved")
+    assert "blockjob --abort pulled hda" in assert_refused(n1, "vm", "migrate", "pulled")
     try:
         assert n1.cli("drain", "n3", check=False, timeout=120).returncode == 1
         virsh("domjobabort saved; blockjob --abort pulled hda; blockjob --abort copied hda")

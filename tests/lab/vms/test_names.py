@@ -9,7 +9,7 @@ from support.odd_names import BLANKS, NOT_UTF8, PRINTABLE, escaped
 from lab.hypervisor import QEMU_UID, domain_xml
 from lab.machine import SHARED
 from lab.stories import status
-from lab.vm_stories import checked, vms
+from lab.vm_stories import lines_of_check, vms
 from lab.vms.test_belongings import holder, start
 from lab.waiting import wait_for
 
@@ -48,7 +48,7 @@ def test_a_vm_on_an_odd_share_moves_with_records_of_any_name(machine_can):
         n1.cli("vm", "migrate", "db")
         assert holder(made, "db") is n2
         wait_for(lambda: records(n2) == before, "all records have arrived", every=0.5)
-        assert [line for line in checked(n1) if line.startswith("error") and "vms" in line] == []
+        assert [line for line in lines_of_check(n1) if line.startswith("error") and "vms" in line] == []
         n2.cli("vm", "stop", "db", "--force")
         assert (made.cluster.storage.directory / "db.qcow2").stat().st_uid == QEMU_UID
 

@@ -9,7 +9,7 @@ import pytest
 from lab import disk
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED
-from lab.stories import refused
+from lab.stories import assert_refused
 from lab.vm_stories import vms
 from lab.vms.common import (
     CALM,
@@ -72,7 +72,7 @@ def test_no_migration_begins_until_the_backup_has_ended(made):
     pid = int(os.read(backup.stdout.fileno(), 100).partition(b"\n")[0])  # dd then waits at the full pipe
     why = f"process {pid} (dd) holds the mirror data open"
 
-    assert why in refused(n1, "vm", "migrate", "web", "--to", "n3")
+    assert why in assert_refused(n1, "vm", "migrate", "web", "--to", "n3")
     assert "not known to lock" in refusal(n2, n3, "", "web")
     drain = n1.cli("drain", "n2", check=False, timeout=300)
     assert drain.returncode == 1

@@ -16,11 +16,11 @@ from lab.vms.common import (
     CALM,
     await_mature_daemon,
     restart_daemon,
-    shown,
     start_defined,
+    vm_record,
     with_devices,
 )
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 SMALL = f"{SHARED}/small"
 
@@ -70,16 +70,16 @@ def test_a_snapshot_of_disks_is_known_to_all_at_once(made: Vms) -> None:
     """libvirt sends no event for it. The VM must not be started elsewhere from the older file below the snapshot."""
     n1, n2 = made.on
     made.start("snap", n2)
-    before = shown(n1, "snap")["definition"]
+    before = vm_record(n1, "snap")["definition"]
     n2.hypervisor.snapshot("snap", "top", "--no-metadata")
-    wait_for(lambda: shown(n1, "snap")["definition"] != before, "another definition")
+    wait_for(lambda: vm_record(n1, "snap")["definition"] != before, "another definition")
     shelf = n1.path("/var/lib/corolistener/definitions/vm-snap")
     wait_for(lambda: any("snap.top" in text.read_text() for text in shelf.glob("*.xml")), "its text is on n1's disk")
 
     await_mature_daemon(n2)
     n2.hypervisor.virsh("suspend", "snap")  # QEMU 7.2 sometimes aborts if the guest writes during the pivot
     n2.hypervisor.virsh("blockcommit", "snap", "hda", "--active", "--pivot", "--wait")
-    wait_for(lambda: shown(n1, "snap")["definition"] == before, "the file below is the top again")
+    wait_for(lambda: vm_record(n1, "snap")["definition"] == before, "the file below is the top again")
 
 
 def test_guests_boot_again_after_a_panic_and_after_their_own_watchdog(made: Vms) -> None:
@@ -101,7 +101,7 @@ def test_the_pauses_of_a_user_outlast_the_daemon_and_a_drain(made: Vms) -> None:
     names = ("suspended", "started", "restored")
 
     def are_paused_by_user() -> bool:
-        return all(shown(n1, name).get("pause") == "user" for name in names)
+        return all(vm_record(n1, name).get("pause") == "user" for name in names)
 
     for name in names:
         made.start(name, n2)
@@ -137,7 +137,7 @@ def test_the_clock_of_a_guest_with_an_agent_is_set_after_a_suspension() -> None:
 
         node.stop_corosync()
         wait_for(lambda: "paused" in reason(node, "web"), "the node has suspended it")
-        stays(lambda: not guest_agent.times_set(node, "web"), "its clock falls behind", BEHIND_S + 1)
+        assert_stays(lambda: not guest_agent.times_set(node, "web"), "its clock falls behind", BEHIND_S + 1)
         suspended = time.time_ns()
         node.start_corosync()
         (told,) = wait_for(lambda: guest_agent.times_set(node, "web"), "its clock is set")

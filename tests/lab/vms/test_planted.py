@@ -6,7 +6,7 @@ import subprocess
 
 from lab.cluster import SEED, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.stories import CALM, FENCING, noted, settled
+from lab.stories import CALM, FENCING, await_settled, noted
 
 HOOK = "/etc/corolistener/service"
 LOCK = "/tmp/.lock.vmmgr.service"
@@ -22,7 +22,7 @@ def errors(node: Node) -> list[str]:
 def test_a_slave_notices_what_is_not_root_s(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
     n2, n4 = cluster.node(2), cluster.node(4)
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert errors(n2) == []
     n2.stop_daemon()
     lock, state = n2.path(LOCK), n2.path("/var/lib/corolistener")
@@ -37,7 +37,7 @@ def test_a_slave_notices_what_is_not_root_s(make_cluster: MakeCluster) -> None:
     assert noted(n2, "planted", path="/var/lib/corolistener/journal-x")
     assert noted(n2, "state-directory-mended", path="/var/lib/corolistener")
     assert state.stat().st_mode & 0o777 == 0o700
-    settled(cluster, n4)
+    await_settled(cluster, n4)
     assert not lock.exists(), "put aside"
 
     hook = n2.path(HOOK)
@@ -58,7 +58,7 @@ def test_a_slave_notices_what_is_not_root_s(make_cluster: MakeCluster) -> None:
     assert "every user can replace what is in the directory /var/lib/corolistener" in done.stderr
     state.chmod(0o700)
     n2.start_daemon()
-    settled(cluster, n4)
+    await_settled(cluster, n4)
 
 
 def start(node: Node) -> "subprocess.CompletedProcess[str]":

@@ -7,7 +7,7 @@ import pytest
 
 from lab import qdevice
 from lab.cluster import Node, plain_conf
-from lab.stories import everything, noted, refused, status
+from lab.stories import assert_refused, everything, noted, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
@@ -55,7 +55,7 @@ def test_one_of_three_nodes_goes_on_by_the_operators_word() -> None:
         made.start("web", n2)
         n3.power_off()
         made.cluster.wait_quorate([n1, n2])
-        assert f"{n2.name} is a member" in refused(n1, "recover", "--without", "2,3", "--yes")
+        assert f"{n2.name} is a member" in assert_refused(n1, "recover", "--without", "2,3", "--yes")
         n2.power_off()
         wait_for(lambda: not status(n1)["quorate"], "the survivor has no quorum")
         unconfirmed = n1.cli("recover", "--without", "2,3", check=False)

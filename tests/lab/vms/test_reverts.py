@@ -12,9 +12,9 @@ from lab.machine import SHARED
 from lab.stories import noted, status
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
-from lab.vms.common import await_mature_daemon, restart_daemon, shown
+from lab.vms.common import await_mature_daemon, restart_daemon, vm_record
 from lab.vms.test_pauses import reason
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 pytestmark = pytest.mark.long
 
@@ -32,7 +32,7 @@ def made(machine_can):
 
 
 def row(node):
-    return shown(node, "db")
+    return vm_record(node, "db")
 
 
 def label(node):
@@ -49,7 +49,7 @@ def assert_ends(node, state):
     wait_for(lambda: own.items() <= label(node).items(), "the new instance has its own label")
     wanted = {"state": "suspended", "pause": "user"} if state == "paused" else {"state": "running"}
     wait_for(lambda: wanted.items() <= row(node).items(), f"it is shown as {state}")
-    stays(lambda: reason(node, "db").startswith(state) and row(node)["on"], f"it stays {state}", 1)
+    assert_stays(lambda: reason(node, "db").startswith(state) and row(node)["on"], f"it stays {state}", 1)
     assert node.run([sys.executable, "-c", locks.ASK, f"{SHARED}/db.qcow2"]).stdout == "locked\n"
 
 
@@ -118,7 +118,7 @@ def test_the_memory_of_an_old_snapshot_outlasts_a_short_outage_and_the_daemon(ma
     before = operations(n3)
     with begin_revert(n3, "live --paused") as revert:
         restart_daemon(made, n3)
-        stays(lambda: "starting up" in reason(n3, "db"), "the revert goes on", 3)
+        assert_stays(lambda: "starting up" in reason(n3, "db"), "the revert goes on", 3)
         assert row(n1)["definition"] == definition
         long_jobs.hurry(n3, "db")
     assert revert.returncode == 0

@@ -8,7 +8,7 @@ import pytest
 
 from lab import disk
 from lab.hypervisor import domain_xml
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import SHARED
 from lab.stories import noted
 from lab.uefi_guest import TPM, allow_tpms
@@ -44,10 +44,10 @@ def win_on_n3(share, newer_swtpm=False):
         (cluster.storage.directory / "tpm").mkdir()
         for node in cluster.nodes:
             allow_tpms(node)
-            shell(node)(share)
+            shell_on(node)(share)
             if newer_swtpm:
                 node.path("/tmp/swtpm").write_text(NEWER_SWTPM)
-                shell(node)("cp /usr/bin/swtpm /dev/shm; chmod 755 /tmp/swtpm; mount --bind /tmp/swtpm /usr/bin/swtpm")
+                shell_on(node)("cp /usr/bin/swtpm /dev/shm; chmod 755 /tmp/swtpm; mount --bind /tmp/swtpm /usr/bin/swtpm")
 
     declared = [SHARED, STATES] if share == MOUNTED else [SHARED]
     with vms(before=furnish, timers={"token": 3000, "coefficient": 0}, vms={"shared_storage": declared}) as made:

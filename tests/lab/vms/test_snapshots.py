@@ -8,17 +8,17 @@ import pytest
 
 from corolistener.core.vms.failures import PAUSES_MOST
 from corolistener.effects.vm.hypervisor import LOOK_S
-from lab.install.test_everyday import shell
+from lab.install.test_everyday import shell_on
 from lab.machine import poll
-from lab.stories import noted, refused
+from lab.stories import assert_refused, noted
 from lab.texts import encrypted_conf
 from lab.vms.common import (
     CALM,
-    shown,
+    vm_record,
 )
 from lab.vms.test_belongings import furnish, start, xml_of
 from lab.vms.test_pauses import reason
-from lab.waiting import stays, wait_for
+from lab.waiting import assert_stays, wait_for
 
 pytestmark = pytest.mark.quiet("vm-not-moved")
 CLUSTER = {"nodes": 2, "conf": encrypted_conf, "before": furnish, "timers": CALM}
@@ -56,7 +56,7 @@ def test_many_snapshots_are_no_failure_and_the_vm_moves_right_after_a_deletion(m
     """libvirt sends no event for the end of a deletion, so the node's report still names the job when the command arrives."""
     n1, n2 = made.on
     pid = start_on_n1(made, "db")
-    shell(n1)(f"for each in $(seq {2 * PAUSES_MOST}); do virsh snapshot-create-as db s$each; done")
+    shell_on(n1)(f"for each in $(seq {2 * PAUSES_MOST}); do virsh snapshot-create-as db s$each; done")
     wait_for(lambda: "running" in reason(n1, "db"), "the VM goes on")
     assert_unharmed(n1, "db", pid)
 
@@ -85,8 +85,8 @@ def test_a_migration_at_the_end_of_a_save_keeps_the_memory(made):
             os.kill(pid, signal.SIGCONT)
     assert save.returncode == 0
     assert move.result().returncode == 1
-    stays(lambda: not n1.hypervisor.processes() and not n2.hypervisor.processes(), "the VM does not boot", 6)
-    assert "`virsh start saved` continues with it" in refused(n2, "vm", "start", "saved")
+    assert_stays(lambda: not n1.hypervisor.processes() and not n2.hypervisor.processes(), "the VM does not boot", 6)
+    assert "`virsh start saved` continues with it" in assert_refused(n2, "vm", "start", "saved")
     n1.hypervisor.virsh("start", "saved")
     assert "restored" in reason(n1, "saved")
 
@@ -98,7 +98,7 @@ def test_a_long_snapshot_is_no_failure_and_a_drain_waits_for_it(made):
     with n1.popen(["sh", "-ec", script]) as snapshots, ThreadPoolExecutor() as threads:
         try:
             wait_for(lambda: held_in_a_snapshot(n1, "big", pid), "a snapshot takes long", 120, 0.03)
-            wait_for(lambda: shown(n2, "big")["pause"] == "busy", "the other node knows why the VM is suspended")
+            wait_for(lambda: vm_record(n2, "big")["pause"] == "busy", "the other node knows why the VM is suspended")
             assert_unharmed(n1, "big", pid)
             drain = threads.submit(n2.cli, "drain", "n1", timeout=120)
             wait_for(lambda: noted(n1, "vm-not-moved", vm="big") or drain.done(), "the drain waits for the VM")

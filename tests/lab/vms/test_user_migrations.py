@@ -6,12 +6,12 @@ import pytest
 from unit.effects.vm.drivers.test_qemu_tls import certify
 
 from lab.machine import SHARED
-from lab.stories import noted, refused
+from lab.stories import assert_refused, noted
 from lab.vm_stories import vms
 from lab.vms.common import (
     CALM,
     restart_daemon,
-    shown,
+    vm_record,
 )
 from lab.vms.migrations import (
     COCKPIT,
@@ -20,10 +20,10 @@ from lab.vms.migrations import (
     assert_ends_on,
     await_label,
     half_way,
-    hurry,
     migrate,
     refusal,
     start_on_n2,
+    unthrottle,
     virsh_words,
 )
 from lab.waiting import wait_for
@@ -83,7 +83,7 @@ def test_a_target_that_cannot_write_refuses_before_the_guest_is_paused(made):
     start_on_n2(made, "db")
     process = n2.hypervisor.processes()["db"]
     n3.run(["mount", "--bind", "--read-only", image, image])
-    said = refused(n1, "vm", "migrate", "db", "--to", "n3")
+    said = assert_refused(n1, "vm", "migrate", "db", "--to", "n3")
     why = f"Could not open '{image}': Read-only file system"
     if why not in said:
         why = f"db does not migrate to n3: QEMU cannot write to {image} there: "
@@ -113,7 +113,7 @@ def test_a_migration_ends_with_its_client_or_a_cancel_but_outlasts_both_daemons(
     with half_way(n2, n3, VIRT_MANAGER, "slow") as client:
         for node in (n2, n3):
             restart_daemon(made, node)
-        hurry(n2)
+        unthrottle(n2)
         assert client.wait(60) == 0
     assert_ends_on(made, "slow", [n3], boots=1)
 
@@ -132,7 +132,7 @@ def test_the_vm_keeps_its_definition_and_fails_over(made):
 
     n3.power_off()
     made.runs_on("web", n1, n2)
-    assert shown(n1, "web")["priority"] == 7
+    assert vm_record(n1, "web")["priority"] == 7
 
 
 def test_the_target_is_lost_before_its_daemon_has_seen_the_arrival(made):
@@ -141,9 +141,9 @@ def test_the_target_is_lost_before_its_daemon_has_seen_the_arrival(made):
     start_on_n2(made, "unseen")
     with half_way(n2, n3, VIRT_MANAGER, "unseen") as client:
         n3.pause_daemon()
-        hurry(n2)
+        unthrottle(n2)
         assert client.wait(60) == 0
-    wait_for(lambda: "hold" in shown(n1, "unseen")["bound"], "the keeper has reported the arrival", every=0.2)
+    wait_for(lambda: "hold" in vm_record(n1, "unseen")["bound"], "the keeper has reported the arrival", every=0.2)
     n3.ip("rule add ipproto udp dport 5405 blackhole")
     wait_for(lambda: noted(n1, "vm-owed", vm="unseen") and not n3.on, "the target is fenced", every=0.2)
     assert not made.witness.running_on("unseen")

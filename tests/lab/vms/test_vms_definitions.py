@@ -11,9 +11,9 @@ from lab import guest
 from lab.hypervisor import DISK, domain_xml
 from lab.machine import SHARED
 from lab.node import Node
-from lab.stories import noted, refused
+from lab.stories import assert_refused, noted
 from lab.vm_stories import Vms
-from lab.vms.common import CALM, fetch_vms, holder, restart_daemon, shown, start_defined, with_devices
+from lab.vms.common import CALM, fetch_vms, holder, restart_daemon, start_defined, vm_record, with_devices
 from lab.vms.migrations import await_label
 from lab.waiting import wait_for
 
@@ -34,7 +34,7 @@ def await_text(node: Node, name: str, text: str) -> None:
     """Wait until the definition that the ledger names is on this node's disk and contains `text`."""
 
     def there() -> bool:
-        path = node.path(f"/var/lib/corolistener/definitions/vm-{name}/{shown(node, name).get('definition')}.xml")
+        path = node.path(f"/var/lib/corolistener/definitions/vm-{name}/{vm_record(node, name).get('definition')}.xml")
         return path.exists() and text in path.read_text()
 
     wait_for(there, f"the ledger's definition of {name} has {text}", every=0.1)
@@ -83,7 +83,7 @@ def test_an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not(made: Vms) -> Non
     await_text(n1, "web", "49152")
     n1.cli("vm", "start", "web", "--on", "n2")
     assert disks(n2, "web") == [overlay]
-    assert shown(n1, "web")["memory_mib"] == 48
+    assert vm_record(n1, "web")["memory_mib"] == 48
 
     n3.hypervisor.define("web", domain_xml("web"))  # n3 is not the VM's node
     n1.cli("vm", "stop", "web", "--force")
@@ -106,17 +106,19 @@ def test_a_vm_waits_if_its_definition_names_a_disk_that_it_has_replaced(made: Vm
     for image in (old, data):
         n1.hypervisor.virsh("detach-disk", "db", "sdb", "--live")
         attach_live(n1, "db", data)
-        wait_for(lambda: "data.img" in shown(n1, "db")["advice"], "the cluster knows the disk")
+        wait_for(lambda: "data.img" in vm_record(n1, "db")["advice"], "the cluster knows the disk")
         os.kill(n1.hypervisor.processes()["db"], signal.SIGKILL)
-        wait_for(lambda: shown(n1, "db")["why"] == "disks", "it waits")
-        assert "data.img" in refused(n1, "vm", "start", "db")
+        wait_for(lambda: vm_record(n1, "db")["why"] == "disks", "it waits")
+        assert "data.img" in assert_refused(n1, "vm", "start", "db")
         if image == data:
             n1.hypervisor.define("db", n1.hypervisor.virsh("dumpxml", "db").replace("old.img", "data.img"))
         else:
             n1.cli("vm", "start", "db", "--force")
         made.runs_on("db", n1)
         assert image in disks(n1, "db")
-        wait_for(lambda: shown(n1, "db")["state"] == "running" and not shown(n1, "db")["advice"], "nothing is left to decide")
+        wait_for(
+            lambda: vm_record(n1, "db")["state"] == "running" and not vm_record(n1, "db")["advice"], "nothing is left to decide"
+        )
 
 
 def test_a_migration_keeps_an_edit_and_passes_a_former_name_and_a_port_in_use(made: Vms) -> None:
@@ -171,19 +173,19 @@ def a_local_disk(made: Vms) -> Iterator[None]:
     n1.cli("vm", "stop", "local", "--force")
     shutil.copy(made.cluster.storage.image("local"), n3.path(image))
     n3.hypervisor.define("local", domain_xml("local", image))
-    wait_for(lambda: image in shown(n1, "local")["bound"], "the cluster knows the local disk")
-    assert image in refused(n1, "vm", "start", "local", "--on", "n2")
+    wait_for(lambda: image in vm_record(n1, "local")["bound"], "the cluster knows the local disk")
+    assert image in assert_refused(n1, "vm", "start", "local", "--on", "n2")
     n1.cli("vm", "start", "local")
     wait_for(lambda: guest.counts(n3.path(image)).starts == 2, "it has booted from the local disk")
     os.kill(n3.hypervisor.processes()["local"], signal.SIGKILL)
     wait_for(lambda: guest.counts(n3.path(image)).starts == 3, "it was restarted from the local disk")
     yield
-    wait_for(lambda: shown(n1, "local")["why"] == "no-room", "it waits")
+    wait_for(lambda: vm_record(n1, "local")["why"] == "no-room", "it waits")
     assert "corolistener vm start --force local" in n1.cli("vm", "show", "local").stdout
     assert made.witness.starts("local") == 1
     n1.cli("vm", "start", "local", "--force", "--on", "n2")
     assert disks(n2, "local") == [f"{SHARED}/local.img"]
-    wait_for(lambda: not shown(n1, "local")["bound"], "it can fail over again")
+    wait_for(lambda: not vm_record(n1, "local")["bound"], "it can fail over again")
 
 
 @contextlib.contextmanager
@@ -195,7 +197,7 @@ def a_local_disk_that_only_the_instance_has(made: Vms) -> Iterator[None]:
     n3.path(image).write_bytes(guest.image())
     attach_live(n3, "plugged", image)
     wait_for(lambda: image in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the cluster knows the disk")
-    assert "vm relocate plugged" in refused(n1, "vm", "migrate", "plugged")
+    assert "vm relocate plugged" in assert_refused(n1, "vm", "migrate", "plugged")
     yield
     made.runs_on("plugged", n1, n2)
 
@@ -207,10 +209,10 @@ def saved_memory(made: Vms) -> Iterator[None]:
     made.start("saved", n3)
     await_label(n3, "saved")
     n3.hypervisor.virsh("managedsave", "saved")
-    wait_for(lambda: "saved memory" in shown(n1, "saved")["advice"], "the cluster knows the saved memory")
+    wait_for(lambda: "saved memory" in vm_record(n1, "saved")["advice"], "the cluster knows the saved memory")
     yield
-    assert "--force" in refused(n1, "vm", "start", "saved")
-    assert "--force" in refused(n1, "vm", "start", "saved", "--on", "n1")
+    assert "--force" in assert_refused(n1, "vm", "start", "saved")
+    assert "--force" in assert_refused(n1, "vm", "start", "saved", "--on", "n1")
     n1.cli("vm", "start", "saved", "--force", "--on", "n1")
     made.power.switch_on(n3)
     wait_for(lambda: noted(n3, "vm-memory-discarded", vm="saved"), "the outdated memory is removed")

@@ -6,8 +6,8 @@ import pytest
 
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED
-from lab.stories import noted, refused
-from lab.vms.common import CALM, shown, start_defined
+from lab.stories import assert_refused, noted
+from lab.vms.common import CALM, start_defined, vm_record
 from lab.waiting import wait_for
 
 CLUSTER = {"timers": CALM}
@@ -39,12 +39,12 @@ def test_a_bridge_and_the_paths_in_the_arguments_of_qemu_are_needs(made) -> None
     start_defined(made, n3, "app", domain_xml("app", arguments=arguments).replace("</devices>", f"{CARD}</devices>"))
 
     def lacks() -> set[tuple[int, str]]:
-        return {(each["node"], each["need"]) for each in shown(n1, "app")["lacks"]}
+        return {(each["node"], each["need"]) for each in vm_record(n1, "app")["lacks"]}
 
     of_n1 = {(1, f"bridge {BRIDGE}"), (1, f"file {file}")}
     of_n2 = {(2, f"bridge {BRIDGE}"), (2, f"directory {logs}")}
     wait_for(lambda: lacks() == of_n1 | of_n2, "each node has reported what it lacks", every=0.2)
-    assert f"bridge {BRIDGE}" in refused(n1, "vm", "migrate", "app", "--to", "n2")
+    assert f"bridge {BRIDGE}" in assert_refused(n1, "vm", "migrate", "app", "--to", "n2")
     assert f"bridge {BRIDGE}" in n1.cli("plan", "--lose", "n3", check=False).stdout
     assert f"bridge {BRIDGE}" in n1.cli("drain", "n3", "--dry-run", check=False).stdout
 
@@ -67,7 +67,7 @@ def test_a_directory_for_virtiofs_is_shared_if_its_path_is(made) -> None:
         n3.hypervisor.virsh("start", name)
     made.cared_for("web")
     assert "not on shared storage: filesystem: /run/data" in n3.cli("vm", "list").stdout
-    assert not shown(n1, "local")
+    assert not vm_record(n1, "local")
 
     promised = "cannot be migrated" not in n1.cli("drain", "n3", "--dry-run", check=False).stdout
     done = n1.cli("vm", "migrate", "web", "--to", "n2", check=False)

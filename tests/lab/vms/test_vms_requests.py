@@ -7,7 +7,7 @@ import pytest
 from lab.hypervisor import domain_xml
 from lab.machine import LabError
 from lab.membership.test_watched import cut_link_0, two_links
-from lab.stories import noted, refused, status
+from lab.stories import assert_refused, noted, status
 from lab.texts import encrypted_conf
 from lab.vm_stories import Vms, vms
 from lab.vms.common import CALM
@@ -46,7 +46,7 @@ def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
             assert executes(made, name)
             assert made.witness.starts(name) == starts, f"{name} was migrated, not booted"
         assert not n3.hypervisor.processes()
-        refused(n1, "vm", "migrate", "web", "--to", "n3")
+        assert_refused(n1, "vm", "migrate", "web", "--to", "n3")
         n2.cli("maintenance", "n3", "off")
         n2.cli("vm", "migrate", "web", "--to", "n3")
         made.runs_on("web", n3)

@@ -42,7 +42,7 @@ A = Vm(VmName("a"), 1024, 1)
 ROW = Placed(A, ME, 4)
 
 
-def acting(*rows: Placed) -> Core:
+def acting_master(*rows: Placed) -> Core:
     """Return the core of the master in a two-node view, with a lease and a committed ledger."""
     core = Core(Config(ME, "boot", "run-1", Cluster(FILE, "VMmanager", ()), vms=VmConfig(hypervisor=True)))
     s = core.state
@@ -70,7 +70,7 @@ def proposal(**rows: Any) -> Multicast:
 
 
 def test_nothing_is_said_of_what_is_lawful() -> None:
-    core = acting(ROW)
+    core = acting_master(ROW)
     lawful = [
         StartVm(T, A, 4, UNTIL, Reason.PLACED),
         TakeLock(T, Lock.SERVICE, UNTIL, Reason.ELECTED),
@@ -95,21 +95,21 @@ def test_nothing_is_said_of_what_is_lawful() -> None:
     ],
 )
 def test_what_an_acting_node_is(change: Any, name: str) -> None:
-    core = acting()
+    core = acting_master()
     change(core.state)
     assert said(core) == name
 
 
 @pytest.mark.parametrize("idle", [False, True])
 def test_only_who_acts_takes_and_not_too_late(idle: bool) -> None:
-    core = acting()
+    core = acting_master()
     core.state.role.acting = not idle
     late = TakeLock(T, Lock.SERVICE, Until(RING, NOW), Reason.ELECTED)
     assert said(core, late) == "taking-means-acting"
 
 
 def test_the_service_waits_for_former_masters() -> None:
-    core, start = acting(), StartService(T, UNTIL, (), Reason.ELECTED)
+    core, start = acting_master(), StartService(T, UNTIL, (), Reason.ELECTED)
     core.state.holders.possible, core.state.holders.sole = {ME, GONE}, False
     assert said(core, start) == "service-only-when-cleared"
     core.state.duties.service.failures = 1
@@ -119,13 +119,13 @@ def test_the_service_waits_for_former_masters() -> None:
 
 
 def test_a_master_acts_only_under_a_deadline() -> None:
-    core = acting()
+    core = acting_master()
     core.state.keeper.deadline = Instant(0)
     assert said(core, StartService(T, UNTIL, (), Reason.ELECTED)) == "duties-have-a-deadline"
 
 
 def test_an_older_file_is_not_installed() -> None:
-    assert said(acting(), InstallConfig(T, ConfigId(3, "other"), b"")) == "versions-rise"
+    assert said(acting_master(), InstallConfig(T, ConfigId(3, "other"), b"")) == "versions-rise"
 
 
 RESUME = ResumeVm(T, A.name, UNTIL, Reason.PLACED)
@@ -147,18 +147,18 @@ MIGRATE = MigrateVm(T, A.name, OTHER, "192.0.2.2", UNTIL, Reason.ORDERED)
     ],
 )
 def test_a_vm_runs_where_it_is_placed(row: Placed | None, action: Action, change: Any) -> None:
-    core = acting(*([row] if row is not None else []))
+    core = acting_master(*([row] if row is not None else []))
     change(core.state)
     assert said(core, action, before=core.state.mode) in ("runs-where-placed", "acting-needs-a-lease")
 
 
 def test_what_moves_is_migrated() -> None:
-    assert said(acting(replace(ROW, to=OTHER)), MIGRATE) == ""
+    assert said(acting_master(replace(ROW, to=OTHER)), MIGRATE) == ""
 
 
 def test_a_renamed_vm_is_resumed_by_the_row_that_has_its_uuid() -> None:
     """The ledger may still have the VM's former name (rule 9)."""
-    core, resume = acting(replace(ROW, vm=replace(A, uuid="u-1"))), replace(RESUME, name=VmName("renamed"))
+    core, resume = acting_master(replace(ROW, vm=replace(A, uuid="u-1"))), replace(RESUME, name=VmName("renamed"))
     assert said(core, resume) == "runs-where-placed"
     core.state.instances.vms[VmName("renamed")] = Instance(Vm(VmName("renamed"), 1024, uuid="u-1"))
     assert said(core, resume) == ""
@@ -166,19 +166,19 @@ def test_a_renamed_vm_is_resumed_by_the_row_that_has_its_uuid() -> None:
 
 def test_changes_of_the_ledger_are_lawful() -> None:
     moved = replace(ROW, node=OTHER, generation=5)
-    assert said(acting(ROW), proposal(placed=(moved,))) == "changes-are-lawful"
-    assert said(acting(), proposal(proven=(Proven(OTHER, "boot-2", ProofKind.AGENT),))) == "changes-are-lawful"
-    core = acting(ROW)
+    assert said(acting_master(ROW), proposal(placed=(moved,))) == "changes-are-lawful"
+    assert said(acting_master(), proposal(proven=(Proven(OTHER, "boot-2", ProofKind.AGENT),))) == "changes-are-lawful"
+    core = acting_master(ROW)
     core.state.replica.ledger.panic = Panic("drill")
     assert said(core, proposal(placed=(ROW,))) == "changes-are-lawful"
     assert said(core, proposal(calm=True)) == ""
-    core = acting()
+    core = acting_master()
     core.state.role.acting = False
     assert said(core, proposal(calm=True)) == "changes-are-lawful"
 
 
 def test_the_watchdog_is_fed_under_a_lease_or_with_everything_suspended() -> None:
-    core = acting()
+    core = acting_master()
     core.state.instances.vms[A.name] = Instance(A, VmState.RUNNING)
     assert said(core, FeedWatchdog(T, UNTIL)) == ""
     assert said(core, FeedWatchdog(T, None)) == "fed-lawfully"
@@ -187,7 +187,7 @@ def test_the_watchdog_is_fed_under_a_lease_or_with_everything_suspended() -> Non
 
 
 def test_corosync_is_ended_only_on_a_member_that_was_left_behind_and_is_not_needed() -> None:
-    core, end = acting(), KillNode(T, OTHER, UNTIL)
+    core, end = acting_master(), KillNode(T, OTHER, UNTIL)
     core.state.quorum.needed, core.state.quorum.votes = 1, {ME: 1, OTHER: 1}
     assert said(core, end) == "ends-only-the-unreconciled"
     core.state.group.peers[OTHER] = replace(core.state.group.peers[OTHER], disallowed=True)
@@ -200,8 +200,8 @@ def test_corosync_is_ended_only_on_a_member_that_was_left_behind_and_is_not_need
 
 
 def test_only_the_lost_are_fenced_and_by_the_master_outside_a_panic() -> None:
-    assert said(acting(), Fence(T, OTHER, "boot-2", UNTIL)) == "fences-only-the-lost"
+    assert said(acting_master(), Fence(T, OTHER, "boot-2", UNTIL)) == "fences-only-the-lost"
     for change in (lambda s: setattr(s.role, "acting", False), lambda s: setattr(s.replica.ledger, "panic", Panic("drill"))):
-        core = acting()
+        core = acting_master()
         change(core.state)
         assert said(core, Fence(T, GONE, "boot-3", UNTIL)) == "fences-only-the-lost"

@@ -84,7 +84,7 @@ def content_type(key: Entry, value: Any, problem: str) -> str:
     return inner or "object"
 
 
-def seen(command: str, value: Any) -> set[tuple[str, str]]:
+def keys_found(command: str, value: Any) -> set[tuple[str, str]]:
     """Return the keys found in a command's output. Keys of a shared object are attributed to that object, not the command."""
     like, own = OUTPUTS[command]
     shared = OBJECTS.get(like, {})
@@ -97,7 +97,7 @@ def asked(typed: Type, commands: Iterable[str]) -> set[tuple[str, str]]:
     for command in commands:
         done = typed(*command.split(), "--json")
         name = max((each for each in OUTPUTS if command.startswith(each)), key=len)
-        found |= seen(name, json.loads(done.out))
+        found |= keys_found(name, json.loads(done.out))
     return found
 
 
@@ -163,8 +163,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     (root / "corosync.conf.2").write_text(CONF % (2, 99))
     found = asked(typed, ("check", "hooks list"))
     for name, file in (("replay", journal), ("simulate", root / "story")):
-        found |= seen(name, [json.loads(line) for line in typed(name, str(file), "--json").out.splitlines()])
-    found |= seen("events", [json.loads(line) for line in typed("events", "--json").out.splitlines()])
+        found |= keys_found(name, [json.loads(line) for line in typed(name, str(file), "--json").out.splitlines()])
+    found |= keys_found("events", [json.loads(line) for line in typed("events", "--json").out.splitlines()])
     cluster = Chronicled(store, *CLUSTER)
     cluster.play("kill n1", "advance 20s")
     survivor = cluster.scribes[1]

@@ -14,7 +14,7 @@ from corolistener.daemon.node.shared_settings import settings_after_reload, sett
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import editing, schema, shared
 from corolistener.settings.shared_store import KEPT, SharedStore
-from unit.cli.common.test_outputs import OUTPUTS, seen
+from unit.cli.common.test_outputs import OUTPUTS, keys_found
 from unit.cli.setup.test_config import CONF
 
 SECRET = "hunter2 \"'\\ä"
@@ -137,7 +137,7 @@ def test_secrets_are_stored_but_never_shown(typed, here, root, monkeypatch):
     ]
     assert "ip=bmc password=*** lanplus=1" in typed("fence", "agent", "list").out
     for command in ("settings show", "fence agent list"):
-        keys = seen(command, json.loads(typed(*command.split(), "--json").out))
+        keys = keys_found(command, json.loads(typed(*command.split(), "--json").out))
         assert {path for _, path in keys} == set(OUTPUTS[command][1])
         said += [typed(*command.split()), typed(*command.split(), "--json")]
     said += [typed(*words.split()) for words in ("settings get notify.webhook", "settings diff 0", "fence agent remove 1")]

@@ -18,7 +18,7 @@ from corolistener.effects.disk.layout import CELLS, MAILS, Layout, encode_cell
 from corolistener.errors import RequestRefused
 from corolistener.host import storage_probe
 from corolistener.settings import schema
-from unit.cli.common.test_outputs import OUTPUTS, seen
+from unit.cli.common.test_outputs import OUTPUTS, keys_found
 from unit.cli.fresh import contents, own_address, prepare, status
 from unit.daemon.serving import Told
 
@@ -86,7 +86,7 @@ def test_status_and_dump(typed, disk, member):
     dumped = typed("disk", "dump").out
     assert ("BAD" in dumped, "\x1b" in dumped, "1800000000 {" in dumped) == (True, False, True)
     for name in ("disk status", "disk dump"):
-        keys = seen(name, json.loads(typed(*name.split(), "--json").out))
+        keys = keys_found(name, json.loads(typed(*name.split(), "--json").out))
         assert keys == {(name, path) for path in OUTPUTS[name][1]}
 
 

@@ -20,7 +20,7 @@ from corolistener.core.model.edits import (
 )
 from corolistener.core.protocol.actions import WithdrawConfig
 from corolistener.ids import Instant, NodeId
-from unit.core.test_invariants import FILE, NOW, acting
+from unit.core.test_invariants import FILE, NOW, acting_master
 
 OFFER = ConfigId(FILE.version + 1, "offered")
 
@@ -43,7 +43,7 @@ def test_the_cause_of_a_change(change: Change, cause: Cause) -> None:
 
 
 def test_a_disk_that_did_not_give_an_offer_back_is_asked_again_and_in_the_end_keeps_it() -> None:
-    s = acting().state
+    s = acting_master().state
     s.local_file.file, s.local_file.cluster = OFFER, Cluster(OFFER, "VMmanager", ())
     s.changes.withdrawn = WithdrawnFile(OFFER, FILE, NOW)
     asked, now = 0, NOW

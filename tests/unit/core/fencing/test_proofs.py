@@ -20,13 +20,13 @@ from corolistener.core.protocol.requests import FenceRequest
 from corolistener.core.recovery import relocation
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, Ticket, VmName
-from unit.core.test_invariants import GONE, ME, NOW, OTHER, ROW, acting
+from unit.core.test_invariants import GONE, ME, NOW, OTHER, ROW, acting_master
 
 AGENT_MS = 5000
 
 
 def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
-    s = acting().state
+    s = acting_master().state
     attempt = s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
     s.group.ring_nodes = (ME, OTHER, GONE)
     agents._accept_success_or_retry(s, GONE, attempt, Instant(NOW + AGENT_MS - 1))
@@ -40,7 +40,7 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
 
 
 def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
-    s = acting().state
+    s = acting_master().state
     s.replica.ledger.apply_rows(Rows(panic=Panic("smoke")))
     s.fencing.attempts[OTHER] = Attempt("boot-2", done_at=NOW)
     s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
@@ -49,7 +49,7 @@ def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
 
 
 def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> None:
-    s = acting().state
+    s = acting_master().state
     s.replica.ledger.apply_rows(Rows(known=(Known(GONE, "boot-3", 5000, 2000),)))
     s.fencing.request_fence(GONE)
     s.fencing.gone[GONE] = NOW
@@ -63,7 +63,7 @@ def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> Non
     ("result", "done", "failures"), [(Result.DONE, True, 0), (Result.SUPERSEDED, False, 0), (Result.FAILED, False, 1)]
 )
 def test_an_agent_ends(result: Result, done: bool, failures: int) -> None:
-    s = acting().state
+    s = acting_master().state
     attempt = s.fencing.attempts[GONE] = Attempt("boot-3", Ticket(7))
     assert agents.on_fence_finished(s, Ticket(7), Outcome(result), NOW)
     assert (attempt.ticket, attempt.done_at is not None, attempt.failures) == (None, done, failures)
@@ -71,14 +71,14 @@ def test_an_agent_ends(result: Result, done: bool, failures: int) -> None:
 
 
 def test_success_about_a_node_that_is_back_proves_nothing() -> None:
-    s = acting().state
+    s = acting_master().state
     attempt = s.fencing.attempts[OTHER] = Attempt("boot-2", Ticket(7))
     agents.on_fence_finished(s, Ticket(7), Outcome(Result.DONE), NOW)
     assert (attempt.done_at, attempt.failures) == (None, 1)
 
 
 def test_where_no_agent_is_accepted_none_is_tried() -> None:
-    core = acting(replace(ROW, node=GONE))
+    core = acting_master(replace(ROW, node=GONE))
     s = core.state
     s.replica.ledger.apply_rows(Rows(known=(Known(GONE, "boot-3", 5130, 2000),)))
     s.config = replace(s.config, vms=replace(s.config.vms, proofs=()))
@@ -87,7 +87,7 @@ def test_where_no_agent_is_accepted_none_is_tried() -> None:
 
 
 def test_a_ring_that_took_nothing_makes_this_node_say_hello_again() -> None:
-    core = acting()
+    core = acting_master()
     s = core.state
     s.replica.proposing, s.adopt_until = True, NOW
     said = core.step(SendingLost(), NOW)
@@ -96,7 +96,7 @@ def test_a_ring_that_took_nothing_makes_this_node_say_hello_again() -> None:
 
 
 def test_a_broken_node_lets_go_of_everything_and_decides_nothing_more() -> None:
-    core = acting(ROW)
+    core = acting_master(ROW)
     core.state.config = replace(core.state.config, cloud=CloudAddress("192.0.2.10", 32, "vmbr0"))
     core.state.instances.vms[ROW.vm.name] = Instance(ROW.vm)
     kinds = [type(each) for each in core.enter_broken_mode()]
@@ -106,7 +106,7 @@ def test_a_broken_node_lets_go_of_everything_and_decides_nothing_more() -> None:
 
 
 def test_what_if_a_node_were_lost() -> None:
-    core = acting(ROW)
+    core = acting_master(ROW)
     s = core.state
     free = Inventory(complete=True)
     s.group.peers[OTHER] = replace(s.group.peers[OTHER], capacity=Capacity(OTHER, 4096, 4), inventory=free)
@@ -117,14 +117,14 @@ def test_what_if_a_node_were_lost() -> None:
 
 
 def test_what_is_owed_is_shown_with_its_proof() -> None:
-    core = acting(replace(ROW, node=GONE))
+    core = acting_master(replace(ROW, node=GONE))
     assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, None)]
     core.state.replica.ledger.apply_rows(Rows(proven=(Proven(GONE, "boot-3", ProofKind.AGENT),)))
     assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, "agent")]
 
 
 def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, vms=replace(s.config.vms, agents=(GONE,)))
     s.requests.queue.append((ME, RequestForwarded(4, FenceRequest(GONE))))
     assert vm_requests.serve_queued_requests(s, lambda change: None, Instant(0)) == EMPTY
@@ -135,7 +135,7 @@ def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:
 
 
 def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> None:
-    s = acting().state
+    s = acting_master().state
     s.replica.close()
     replication.on_term_delivered(s, OTHER, Term(s.group.epoch, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
     assert s.out.hello
@@ -145,7 +145,7 @@ def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> N
 def test_whatever_falls_due_is_considered() -> None:
     """Regression: when the retry times of two VMs expired in turn, the master saw no change and skipped the second retry."""
     first, second = VmName("x"), VmName("y")
-    s = acting(*(replace(ROW, vm=replace(ROW.vm, name=name)) for name in (first, second))).state
+    s = acting_master(*(replace(ROW, vm=replace(ROW.vm, name=name)) for name in (first, second))).state
     s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
     relocation._plan_vm_changes(s, NOW)
     considered = s.planning.considered.inputs
@@ -155,7 +155,7 @@ def test_whatever_falls_due_is_considered() -> None:
 
 
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
-    s = acting().state
+    s = acting_master().state
     s.quorum.expected = 3
     s.quorum.votes = dict.fromkeys((ME, OTHER, GONE), 1)
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
@@ -168,7 +168,7 @@ def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
 @pytest.mark.parametrize(("terms", "changes", "stored"), [(0, 0, False), (0, 1, True), (1, 0, False), (1, 9, False)])
 def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, changes: int, stored: bool) -> None:
     """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
-    s = acting().state
+    s = acting_master().state
     at = s.replica.version
     s.replica.ledger.apply_rows(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
     s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)

@@ -10,7 +10,7 @@ from corolistener.core.protocol.actions import KeepDefinitions, Record
 from corolistener.core.protocol.messages import Append, Definition
 from corolistener.core.state import State
 from corolistener.ids import Instant, VmName
-from unit.core.test_invariants import NOW, ROW, acting
+from unit.core.test_invariants import NOW, ROW, acting_master
 
 NEW = replace(ROW, vm=replace(ROW.vm, name=VmName("new"), uuid="uuid-of-new", definition="sha"))
 
@@ -18,7 +18,7 @@ NEW = replace(ROW, vm=replace(ROW.vm, name=VmName("new"), uuid="uuid-of-new", de
 @pytest.fixture
 def s() -> State:
     """Return the state of a member that has just applied the ledger row of a new VM."""
-    s = acting().state
+    s = acting_master().state
     s.replica.open = True
     assert s.elected.master is not None
     assert replication.on_append_delivered(s, s.elected.master, Append(s.replica.version, Rows(placed=(NEW,))))

@@ -9,11 +9,11 @@ from corolistener.core.mastership.duties import Duty, DutyName
 from corolistener.core.model.config import CloudAddress, Serving
 from corolistener.core.protocol.actions import HoldAddress, StartService, StopService
 from corolistener.ids import Instant
-from unit.core.test_invariants import acting
+from unit.core.test_invariants import acting_master
 
 
 def master_with(**settings):
-    s = acting().state
+    s = acting_master().state
     for duty in s.duties.all_duties():
         duty.ticket = None
         duty.had = duty.toward = duty.tried = True

@@ -12,7 +12,7 @@ from corolistener.core.protocol.actions import Lock, SetDeadline
 from corolistener.core.protocol.events import HoldingsFound
 from corolistener.core.state import State
 from corolistener.ids import Instant
-from unit.core.test_invariants import GONE, ME, OTHER, acting
+from unit.core.test_invariants import GONE, ME, OTHER, acting_master
 
 NOW, WAIT_MS = Instant(1000), 5130 + 2000
 
@@ -23,7 +23,7 @@ def renewed(s: State, now: int = NOW) -> list[int]:
 
 
 def test_the_deadline_lies_between_the_daemons_kill_and_the_end_of_the_grace() -> None:
-    s = acting().state
+    s = acting_master().state
     assert renewed(s) == [5000 + 1750]
     assert renewed(s) == [], "an unchanged deadline is not written again"
     s.lease.ends = Instant(5500)
@@ -31,7 +31,7 @@ def test_the_deadline_lies_between_the_daemons_kill_and_the_end_of_the_grace() -
 
 
 def test_the_deadline_stays_without_a_lease_and_goes_with_the_last_duty() -> None:
-    s = acting().state
+    s = acting_master().state
     renewed(s)
     s.role.acting, s.lease.ends, s.duties.service.had, s.duties.address.had = False, None, True, True
     assert renewed(s, 6000) == []
@@ -42,14 +42,14 @@ def test_the_deadline_stays_without_a_lease_and_goes_with_the_last_duty() -> Non
 
 
 def test_a_new_lease_does_not_prolong_a_service_that_must_be_killed() -> None:
-    s = acting().state
+    s = acting_master().state
     renewed(s)
     s.role.acting, s.duties.service.had, s.role.kill_at, s.lease.ends = False, None, Instant(6500), Instant(11_000)
     assert renewed(s, 6000) == []
 
 
 def test_a_restart_gets_its_time_only_when_the_others_know_of_it() -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, serving=Serving(restart_ms=60_000))
     assert renewed(s) == [5000 + 1750]
     s.role.serves_ms = s.config.serving.announced_ms
@@ -62,7 +62,7 @@ def test_a_restart_gets_its_time_only_when_the_others_know_of_it() -> None:
 def test_a_new_daemon_inherits_the_right_to_the_service_until_the_deadline(
     deadline: Instant | None, now: int, inherits: bool
 ) -> None:
-    s = acting().state
+    s = acting_master().state
     keeper.on_holdings_found(s, HoldingsFound(locks=(Lock.SERVICE,), deadline=deadline))
     renewed(s, now)
     assert s.holders.sole is inherits
@@ -70,7 +70,7 @@ def test_a_new_daemon_inherits_the_right_to_the_service_until_the_deadline(
 
 def without_a_node(promotes: bool = False) -> State:
     """Return a new master that lost a slave at 100 ms."""
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, serving=Serving(promotes=promotes))
     s.in_force.nodes = tuple(NodeEntry(node) for node in (ME, OTHER, GONE))
     s.fencing.gone[GONE] = Instant(100)

@@ -9,7 +9,7 @@ from corolistener.core.membership.formation import Peer
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.ids import NodeId, Ticket
-from unit.core.test_invariants import FILE, ME, NOW, OTHER, acting
+from unit.core.test_invariants import FILE, ME, NOW, OTHER, acting_master
 
 REPLICA, THIRD = OTHER, NodeId(3)
 
@@ -19,7 +19,7 @@ def test_the_result_of_an_election_is_stable() -> None:
 
     Members run elections at different moments, so a second change would make them disagree temporarily.
     """
-    s = acting().state
+    s = acting_master().state
     s.elected.database, s.elected.master, s.role.acting = True, REPLICA, False
     s.group.ring_nodes = s.group.members = (ME, REPLICA, THIRD)
     s.group.peers[THIRD] = Peer("boot-3", "run-3", FILE)
@@ -37,7 +37,7 @@ def test_the_result_of_an_election_is_stable() -> None:
 
 
 def test_verdicts_on_their_way_are_void_when_the_master_changes() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.verdicts.add(OTHER)
     s.in_force.nodes = (NodeEntry(ME, priority=10), NodeEntry(OTHER, priority=50))
     reactions.dispatch_facts(s, mastership.run_election(s), NOW)
@@ -46,7 +46,7 @@ def test_verdicts_on_their_way_are_void_when_the_master_changes() -> None:
 
 
 def test_what_a_former_process_left_is_let_go_as_soon_as_it_is_clear_who_is_master() -> None:
-    core = acting()
+    core = acting_master()
     s = core.state
     s.mode, s.role.acting, s.elected.master = Mode.ADOPTING, False, OTHER
     assert mastership._may_end_adopting(s, NOW), "another node is master"
@@ -59,7 +59,7 @@ def test_what_a_former_process_left_is_let_go_as_soon_as_it_is_clear_who_is_mast
 
 
 def test_nobody_is_admitted_while_an_agent_is_at_work_on_it() -> None:
-    s = acting().state
+    s = acting_master().state
     assert mastership._may_be_readmitted(s, OTHER)
     s.fencing.attempts[OTHER] = Attempt("boot-2", Ticket(7))
     assert not mastership._may_be_readmitted(s, OTHER)
@@ -67,7 +67,7 @@ def test_nobody_is_admitted_while_an_agent_is_at_work_on_it() -> None:
 
 def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -> None:
     """The cluster's first master keeps that status if it briefly loses corosync. A node that takes over does not inherit it."""
-    s = acting().state
+    s = acting_master().state
     s.elected.starting, s.elected.master, s.role.acting = True, None, False
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))
     reactions.dispatch_facts(s, mastership.run_election(s), NOW)
@@ -82,7 +82,7 @@ def test_the_first_master_of_a_start_stays_the_first_while_nobody_takes_over() -
 
 def test_a_start_goes_on_while_no_master_can_act() -> None:
     """The only daemon in a quorate ring is elected but cannot act without a majority, so cluster startup is not finished."""
-    s = acting().state
+    s = acting_master().state
     s.elected.starting, s.elected.master, s.role.acting, s.standing.epoch = True, None, False, s.group.epoch
     s.quorum.votes, s.quorum.needed = {ME: 1, OTHER: 1, THIRD: 1}, 3
     s.in_force.nodes = (NodeEntry(ME, priority=50), NodeEntry(OTHER, priority=10))

@@ -14,7 +14,7 @@ from corolistener.core.protocol.actions import KillService, Multicast, StopServi
 from corolistener.core.protocol.events import Probed
 from corolistener.core.protocol.messages import Able, Hello
 from corolistener.ids import Instant, NodeId
-from unit.core.test_invariants import acting
+from unit.core.test_invariants import acting_master
 
 TIMING, FILE = Timing(), ConfigId(1, "a")
 N1, N2, N3 = NodeId(1), NodeId(2), NodeId(3)
@@ -33,7 +33,7 @@ def test_a_kill_is_over_before_the_others_start() -> None:
 
 
 def test_the_bound_counts_from_the_end_of_the_lease_however_late_that_is_noticed() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.acting, s.duties.service.had = False, True
     s.lease.ended_at = Instant(10_000)
     service_limits.set_kill_deadline(s, planned=False, now=Instant(13_000))
@@ -42,7 +42,7 @@ def test_the_bound_counts_from_the_end_of_the_lease_however_late_that_is_noticed
 
 
 def test_a_right_that_was_given_up_before_its_end_counts_from_now() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.acting, s.duties.service.had = False, True
     s.lease.ended_at = Instant(10_000)
     service_limits.set_kill_deadline(s, planned=False, now=Instant(7_000))
@@ -50,7 +50,7 @@ def test_a_right_that_was_given_up_before_its_end_counts_from_now() -> None:
 
 
 def test_a_handover_has_longer_until_the_lease_ends() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.acting, s.duties.service.had = False, True
     service_limits.set_kill_deadline(s, planned=True, now=Instant(1_000))
     assert s.role.kill_at == 61_000
@@ -62,7 +62,7 @@ def test_a_handover_has_longer_until_the_lease_ends() -> None:
 
 
 def test_a_stop_that_hangs_is_followed_by_a_kill_and_the_kill_is_repeated() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.acting, s.duties.service.had, s.lease.ended_at = False, True, Instant(1_000)
     mastership.reconcile_duties(s, Instant(1_000))
     stop = [each for each in s.out.take_actions() if isinstance(each, StopService)]
@@ -116,7 +116,7 @@ def test_a_replica_that_cannot_serve_is_not_replaced_by_a_node_without_the_data(
 
 
 def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None:
-    s = acting().state
+    s = acting_master().state
     ability.on_machine_probed(s, Probed(), Instant(0))
     ability.on_machine_probed(s, Probed(("/tmp: read-only",)), Instant(1_000))
     ability.update_ability(s, Instant(10_999))
@@ -136,13 +136,13 @@ def test_a_problem_counts_when_it_lasts_and_is_over_when_it_stays_away() -> None
 
 
 def test_what_the_first_look_of_a_process_finds_counts_at_once() -> None:
-    s = acting().state
+    s = acting_master().state
     ability.on_machine_probed(s, Probed(("no device",)), Instant(0))
     assert s.ability.unable == "no device"
 
 
 def test_a_restarted_daemon_keeps_the_shorter_limit_that_the_others_know() -> None:
-    s = acting().state
+    s = acting_master().state
     s.role.serves_ms = 15_000
     s.replica.ledger.apply_rows(Rows(known=(replace(known(), node=s.me),)))
     service_limits.on_ledger_recalled(s)

@@ -9,11 +9,11 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.vms import departure
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant
-from unit.core.test_invariants import ME, NOW, OTHER, ROW, A, acting
+from unit.core.test_invariants import ME, NOW, OTHER, ROW, A, acting_master
 
 
 def test_it_empties_first_and_who_asks_twice_has_no_time() -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4)
     departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert (s.mode, s.departure.emptying, s.departure.ask_at) == (Mode.RUNNING, NOW, NOW)
@@ -30,7 +30,7 @@ def test_it_empties_first_and_who_asks_twice_has_no_time() -> None:
 
 def test_the_source_of_a_live_migration_waits_180_seconds_for_the_ledger() -> None:
     """The instance has left this node, but the ledger still shows the migration."""
-    s = acting(replace(ROW, to=OTHER, live=True)).state
+    s = acting_master(replace(ROW, to=OTHER, live=True)).state
     s.lease.ends = Instant(10**9)
     departure.on_leave_asked(s, LeaveAsked(), NOW)
     assert not departure.is_emptying_over(s, Instant(NOW + 179_999))

@@ -14,12 +14,12 @@ from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.inventory import build_inventory
 from corolistener.core.vms.parts.failures import Failures
 from corolistener.ids import Instant
-from unit.core.test_invariants import ME, NOW, ROW, A, acting
+from unit.core.test_invariants import ME, NOW, ROW, A, acting_master
 
 
 def new() -> State:
     """Return a node with an empty disk and a VM."""
-    s = acting().state
+    s = acting_master().state
     s.replica.blank, s.lease.ever_held, s.lease.ends = True, False, None
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING)
     s.replica.stored = Version()
@@ -47,7 +47,7 @@ def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
 
     The other VM ran here before this node could know which of the two VMs owns the name.
     """
-    s = acting(replace(ROW, vm=replace(A, uuid="ours"))).state
+    s = acting_master(replace(ROW, vm=replace(A, uuid="ours"))).state
     instance = s.instances.vms[A.name] = Instance(
         Vm(A.name, 1, uuid="theirs"), ended=True, failures=Failures(exhausted=4, crashes=2)
     )

@@ -12,7 +12,7 @@ from corolistener.core.vms import image_locks, reconciler, rogues
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.targets import desired_state
 from corolistener.ids import Instant
-from unit.core.test_invariants import ME, NOW, OTHER, ROW, A, acting
+from unit.core.test_invariants import ME, NOW, OTHER, ROW, A, acting_master
 
 OFF = replace(ROW, on=False)
 ELSEWHERE = replace(ROW, node=OTHER)
@@ -35,7 +35,7 @@ ELSEWHERE = replace(ROW, node=OTHER)
 def test_its_memory_is_up_to_date(row: Placed | None, generation: int, fresh: int, expected: int) -> None:
     """An instance's memory is up to date while other nodes do not know of it, and stays so once placed here, unless frozen."""
     instance = Instance(A, VmState.SUSPENDED, generation=generation, fresh=fresh)
-    assert rogues.fresh_memory_generation(acting().state, instance, row) == expected
+    assert rogues.fresh_memory_generation(acting_master().state, instance, row) == expected
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def test_only_what_is_up_to_date_goes_on_without_a_label(fresh: int, expected: T
 
 def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> None:
     """A restarted daemon reports the VM that was suspended without a lease. The master adopts it at once."""
-    s = acting().state
+    s = acting_master().state
     s.lease.ever_held, s.lease.ends, s.adopt_until = False, None, Instant(NOW + 1)
     reconciler.on_hypervisor_event(s, Listed((ObservedInstance(A, VmState.SUSPENDED, 0),), ()), Instant(NOW))
     reconciler.reconcile_instances(s, Instant(NOW))
@@ -66,7 +66,7 @@ def test_who_leaves_destroys_only_what_others_will_start() -> None:
 
     Found by the simulator: seed 44512, with two to five nodes and eight VMs.
     """
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     instance = s.instances.vms[A.name] = Instance(A, VmState.SUSPENDED, generation=ROW.generation)
     s.mode = Mode.LEAVING
     assert image_locks.must_destroy_to_unlock(s, A.name, instance)

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from gate import examples, few
+from gate import examples, first_in_gate
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from support.ring_messages import ROWS, VERSIONS
@@ -154,7 +154,7 @@ def generation(index: int) -> Rows:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kills", few((3, 12)))
+@pytest.mark.parametrize("kills", first_in_gate((3, 12)))
 def test_a_process_killed_in_the_middle_of_writing_leaves_one_version_whole(tmp_path: Path, kills: int) -> None:
     dice, least = random.Random(7), 0
     for _ in range(kills):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from corolistener.integrations.xapi import choice
-from unit.cli.common.test_outputs import OUTPUTS, seen
+from unit.cli.common.test_outputs import OUTPUTS, keys_found
 from unit.cli.conftest import Type
 
 TYPES = "--types nfs lvmoiscsi melio=melio gfs2=corosync,corolistener ocfs2=o2cb,corolistener odd=o2cb,corosync far=gone"
@@ -69,7 +69,7 @@ def test_the_table(choose, words: str, result: str | None, parameters: list[str]
     done = choose(f"{words} --json")
     told = json.loads(done.out)
     assert (told["error"] or told["stack"], told["parameters"], done.status) == (result, parameters, bool(parameters))
-    assert seen("xapi choose", told) == {("xapi choose", key) for key in OUTPUTS["xapi choose"][1]}
+    assert keys_found("xapi choose", told) == {("xapi choose", key) for key in OUTPUTS["xapi choose"][1]}
 
 
 def test_the_texts_name_both_facts(choose) -> None:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches.shrink import shortest, shrink
 
 from corolistener.core.membership import view_changes
@@ -28,7 +28,7 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play_plan(_drawn(seed)), play_plan(_drawn(seed))
     assert first.plan == second.plan
@@ -38,7 +38,7 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_part_of_the_faults_is_the_same_run_every_time(seed: int) -> None:
     plan = _drawn(seed)
     part = replace(plan, entries=plan.entries[::2])
@@ -46,7 +46,7 @@ def test_a_part_of_the_faults_is_the_same_run_every_time(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
     played, teller = play_plan(plan), script.Teller()

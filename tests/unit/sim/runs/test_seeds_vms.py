@@ -1,7 +1,7 @@
 """With VMs too, a seed is a complete run: it is the same every time, also as a story."""
 
 import pytest
-from gate import few
+from gate import first_in_gate
 from searches import aimed
 
 from corolistener.ids import NodeId
@@ -22,7 +22,7 @@ def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play_plan(_drawn(seed)), play_plan(_drawn(seed))
     assert _heard(first) == _heard(second)
@@ -32,7 +32,7 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", few(SEEDS))
+@pytest.mark.parametrize("seed", first_in_gate(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
     played, teller = play_plan(plan), script.Teller()
