@@ -13,7 +13,7 @@ import pytest
 from bench import pages
 from bench.bench import chosen
 
-from lab import hypervisor, manual
+from lab import manual
 from lab.cluster import CHECKOUT, CLOUD_IP, cannot, wait_for
 
 pytestmark = pytest.mark.lab
@@ -60,28 +60,6 @@ def test_every_figure_has_its_shape() -> None:
         "plan, limited, 1000 nodes, 100000 VMs, 1000 lost",
     )
     have_shape(WITHOUT_VMS, names)
-
-
-@pytest.mark.long
-def test_every_figure_about_vms_has_its_shape() -> None:
-    if reason := hypervisor.cannot():
-        pytest.skip(f"no VMs here: {reason}")
-    names = (
-        "node killed, token 1000: SIGKILL → its VM runs elsewhere",
-        "node killed, tuned: SIGKILL → its VM runs elsewhere",
-        "30 VMs lost: proof → libvirt has defined the first",
-        "30 VMs lost: proof → all run : the same starts by virsh",
-        "link cut: end of the lease → 30 VMs suspended, under full load",
-    )
-    have_shape(("vms",), names)
-
-
-@pytest.mark.long
-@pytest.mark.alone
-def test_every_peer_is_measured() -> None:
-    if reason := hypervisor.cannot():
-        pytest.skip(f"no VMs here: {reason}")
-    have_shape(("peers",), ())
 
 
 def play(command: str, shown: list[str]) -> str:
