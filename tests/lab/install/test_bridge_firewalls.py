@@ -19,7 +19,7 @@ FIREWALLS = {
     "iptables-legacy": "iptables-legacy -A FORWARD -j REJECT --reject-with icmp-host-prohibited",
     "nftables": "nft 'add table inet own; add chain inet own out { type filter hook forward priority 0; policy drop; }'",
     "ufw": "ufw --force enable",
-    "firewalld": "systemctl start firewalld",
+    "firewalld": "systemctl start firewalld; firewall-cmd --reload",  # the start returns before the rules are loaded
 }
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from lab import manual
 from lab.install.test_install import invitation
-from lab.rack.computer import Computer
+from lab.rack.computer import LIMIT_S, Computer
 from lab.rack.rack import INSTALL, Rack, on_all
 from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
@@ -132,10 +132,10 @@ class Recipe(Rack):
         return [line for node in self.nodes for line in node.sh(script).splitlines()]
 
     def move_vm_to(self, node: Computer) -> None:
-        """Migrate the VM to this host, unless it runs there."""
-        if self.settle() is not node:
-            node.sh(f"corolistener vm migrate web --to {node.name}")
-            self.settle()
+        """Migrate the VM to this host, unless it runs there. The cluster refuses that while it returns the VM by itself."""
+        migrate = f"corolistener vm migrate web --to {node.name}"
+        self.wait_for(lambda: self.settle() is node or node.succeeds(migrate, LIMIT_S), f"the VM runs on {node.name}")
+        self.settle()
 
     def remove_other_vms(self) -> None:
         """Delete all VMs but `web`, and their files on the share."""
