@@ -147,7 +147,7 @@ class Recipe(Rack):
                 done
             """)
         self.wait_for(lambda: [vm["name"] for vm in self.ask("vms").get("vms", [])] == ["web"], "the cluster forgets the VMs")
-        self.nodes[0].sh(f"cd {SHARE}; ls | grep -vx web.qcow2 | xargs rm -rf")
+        self.nodes[0].sh(f"cd {SHARE}; ls | grep -vxF -e web.qcow2 -e lost+found | xargs rm -rf")
 
 
 class SmallRecipe(Recipe):
