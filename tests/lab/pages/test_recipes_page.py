@@ -108,13 +108,14 @@ def add_watchdog(made: Vms, typist: Typist) -> None:
     n1.hypervisor.define("web", xml)
     n1.hypervisor.virsh("start", "web")
     made.cared_for("web")
+    typist.words["vm restart"] = "vm restart --force"  # this guest ignores its power button
     typist.play("vms", HEADING)
 
 
 def test_a_hung_guest_is_reset_and_a_suspended_one_is_not(tmp_path: Path) -> None:
     if reason := systemd_guest.cannot():
         pytest.skip(f"no guest here: {reason}")
-    with playing(3, shutdown_timeout_s=10) as (made, typist):
+    with playing(3) as (made, typist):
         n1, n2, _ = made.on
         build_guest(tmp_path, made.cluster.storage.directory)
         add_watchdog(made, typist)
