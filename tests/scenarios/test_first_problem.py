@@ -58,7 +58,7 @@ def naming(event, host):
         case "shuts" | "reboots":
             return f"{struck} is (shut down|in maintenance: leaves)"
         case "drained":
-            return f"{struck} is in maintenance: drained"
+            return f"{struck} is drained"
         case "daemon":
             return f"{struck} is held: its daemon does not work.*\nrepair the daemon"
 

@@ -27,9 +27,10 @@ def test_a_cluster_forms_and_migrates_behind_firewalls(rack, package):
     assert not any(passes(client, server, DAEMON) for client, server in directions)
 
     network = with_ufw.address.rpartition(".")[0]
-    for command in manual.commands("install", "Firewalls"):
-        host = with_ufw if command.startswith("ufw") else with_firewalld
-        host.run(["sh", "-c", command.replace("192.0.2", network)])
+    about_ports, _ = manual.section("install", "Firewalls").split("### Firewalls and bridges")
+    for step in manual.steps_in(about_ports):
+        host = with_ufw if step.command.startswith("ufw") else with_firewalld
+        host.run(["sh", "-c", step.command.replace("192.0.2", network)])
     for client, server in directions:
         assert passes(client, server, LAST_MIRROR)
         assert not passes(client, server, LAST_MIRROR + 1)
