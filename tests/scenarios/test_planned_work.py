@@ -25,10 +25,10 @@ def busy_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(vm_jobs, "GUEST_ENDS_MS", (300, 300, 600))
 
 
-def cluster(seed: int, nodes: int) -> Teller:
+def cluster(seed: int, nodes: int, vms: str = "vms") -> Teller:
     """Return a settled cluster in which node nK runs the VM vK."""
     teller, created = Teller(), [f"vm create v{node} on n{node}" for node in range(1, nodes + 1)]
-    teller.play([f"nodes {nodes} seed={seed}", "vms", "boot", "settle", *created, "settle", "advance 5s"])
+    teller.play([f"nodes {nodes} seed={seed}", vms, "boot", "settle", *created, "settle", "advance 5s"])
     return teller
 
 
@@ -73,15 +73,16 @@ def test_a_drain_stays_live_across_a_restart_on_the_source(seed: int, commands: 
 
 
 @pytest.mark.parametrize("seed", first_in_gate(SEEDS))
-def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This holds only with timely events. Late ones can cost a reboot.
+def test_a_drain_stays_live_if_the_source_restarts_meanwhile(seed: int) -> None:
+    """This needs a hypervisor that shows its jobs, as QEMU does.
 
-    If the restarted daemon of the source does not see libvirt's job, as with Xen, it migrates the VM again. That attempt fails
-    when the first one succeeds. A target that learns of the failure before it has resumed the VM destroys the instance.
+    With Xen, the restarted daemon migrates the VM again. That attempt fails when the first one succeeds. If the target hears of
+    the failure before the end of the source's instance, it destroys its own, and the VM boots (docs/reference/limits.md).
     """
-    monkeypatch.undo()
-    commands = ["order n1 maintenance n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000"]
-    test_a_drain_stays_live_across_a_restart_on_the_source(seed, commands)
+    commands = ["order n1 maintenance n2 drain", "advance 500ms", "fault daemon-restarted n2 1 3000", "advance 20s"]
+    lines = cluster(seed, 3, "vms progress").play(commands)
+    assert not [line for line in lines if "StartVm" in line or "ShutDownVm" in line]
+    assert [line for line in lines if "vm-moved vm=v2" in line]
 
 
 def test_a_drain_says_that_it_waits_for_libvirtd() -> None:
