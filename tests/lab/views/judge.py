@@ -162,6 +162,9 @@ def _disagreements(node: str, texts: dict[str, str]) -> Iterator[str]:
         if headline not in texts[question]:
             yield f"{node}: {question} lacks the verdict of status: {headline}"
     codes = {each: set(re.findall(r" \[([a-z-]+)\]$", texts[each], re.MULTILINE)) for each in ("status", "check")}
+    own_error = _find(rf"(?<={node} fails its check: ).*(?= \[check-failed\])", texts["status"])
+    if own_error and own_error in texts["check"]:  # `check` finds it again by itself, and prints it without a code
+        codes["check"].add("check-failed")
     if codes["status"] != codes["check"]:
         yield f"{node}: the problems of status and check differ: {sorted(codes['status'] ^ codes['check'])}"
     for code in re.findall(r"^(?:error|warning|note):.* \[([a-z-]+)\]$", texts["status"], re.MULTILINE):
