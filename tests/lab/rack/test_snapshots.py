@@ -11,7 +11,8 @@ from lab.rack.scribe import BOOTED, FAILED, WROTE, Scribe
 from lab.rack.test_backups import script, steps
 from lab.typist import Typist
 
-WORDS = {"20G": "16M", "10G": "4M", "30G": "20M", "40G": "24M", "50G": "36M", "35G": "28M", "--memory 1024": "--memory 8"}
+SIZES = {"20G": "16M", "10G": "4M", "30G": "20M", "40G": "24M", "50G": "36M", "35G": "28M"}
+WORDS = SIZES | {"20 GiB": "16 MiB", "30 GiB": "20 MiB", "--memory 1024": "--memory 8"}
 SNAPSHOTS = "Snapshots on a mirror"
 FULL = "A mirror is full"
 CHANGES = "Back up only the changes"
