@@ -119,8 +119,9 @@ def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():
 
         hook = n1.path(HOOK).read_text()
         n1.path(HOOK).write_text(hook.replace("libvirt_hook.calls", "libvirt_hook.owners"))
-        n1.kill_daemon()
-        wait_for(lambda: n1.path(HOOK).read_text() == hook, "the next daemon renews the hook of an earlier release")
+        assert [line for line in lines_of_check(n1) if line.endswith("`corolistener hooks install` [hook-missing]")]
+        n1.cli("hooks", "install")
+        assert n1.path(HOOK).read_text() == hook
 
 
 def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
@@ -183,8 +184,7 @@ def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: P
         earlier = n1.path(HOOK).read_text().replace("libvirt_hook.calls", "libvirt_hook.owners")
         n1.path(HOOK).write_text(earlier.replace("give_devices", "as_in_an_earlier_release"))
         assert about_disks(n1).endswith("`corolistener hooks install` [disk-unusable]")
-        n1.kill_daemon()
-        wait_for(lambda: "give_devices" in n1.path(HOOK).read_text(), "the next daemon has renewed the hook")
+        n1.cli("hooks", "install")
         assert about_disks(n1).startswith("ok")
         for _ in ("first start", "after a boot or a new activation"):
             n1.run(["chown", "0", LUN])
