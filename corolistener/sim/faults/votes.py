@@ -74,6 +74,16 @@ def _load_nodelist_of_partition(world: World, node: NodeId, words: Sequence[str]
     world.totem.reload_config(node, lambda each: file_read(remove_nodes_from_conf(world.machines[each].disk.text, gone)))
 
 
+def restore_nodelists(world: World) -> None:
+    """Reload corosync.conf where the operator's shorter nodelist keeps a node out of the ring. No daemon undoes that."""
+    running = world.totem.nodes
+    for node, corosync in running.items():
+        stored = world.read_corosync_conf(node)
+        ignored = {other for other, its in running.items() if corosync.file.has_removed(other, its.file)}
+        if stored.version == corosync.file.version and not ignored.isdisjoint(stored.listed_nodes):
+            world.reload_corosync(node)
+
+
 def _reload_corosync_conf(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Run `corosync-cfgtool -R` on this node, so that every node in its ring reloads its own corosync.conf."""
     world.reload_corosync(node)

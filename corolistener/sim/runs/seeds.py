@@ -16,7 +16,7 @@ from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import QuorumOptions
-from corolistener.sim.faults import daemon, database, duties, mirrors, nodelist, service
+from corolistener.sim.faults import daemon, database, duties, mirrors, nodelist, service, votes
 from corolistener.sim.faults.conditions import CONDITIONS
 from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -360,6 +360,7 @@ def clear_all_faults(world: World, absent: Sequence[NodeId] = ()) -> None:
         world.stop_corosync(node)
     for node in sorted(world.totem.arbiter.isolated):
         world.totem.arbiter.set_port_blocked(node, False)
+    votes.restore_nodelists(world)
     world.totem.cut([])
     corosync_lane.set_blocked_links(world, [])
     world.totem.clear_transport_faults()
