@@ -81,6 +81,7 @@ SLOW_STORIES = set((TESTS / "scenarios/slow-stories").read_text().split())
 ON_DEBIAN_13 = (
     "lab/install/test_readme.py",
     "lab/install/test_everyday.py::test_the_whole_day",
+    "lab/install/test_cockpit.py::test_everyday_work_needs_no_shell",
     "lab/install/test_package.py::test_a_webhook_may_have_a_plain_private_authority",
 )
 

@@ -80,11 +80,11 @@ def regain_daemon(node):
     node.sh(f"rm /run/systemd/system/{DAEMON}.service.d/fails.conf; systemctl daemon-reload; systemctl restart {DAEMON}")
 
 
-def play_late_cable(rack):
+def play_late_cable(rack, leaks=False):
     """Cut the VM's host off with a pending write, and let its cable return after the failover.
 
     It is the worst case: the kernel connects at once, and takes lost locks again. The new guest is paused meanwhile, so that it
-    cannot overwrite an old write before the witness sees it.
+    cannot overwrite an old write before the witness sees it. With `leaks`, a route to the NAS bypasses the isolation.
     """
     before = Before(rack)
     lost = before.holder
@@ -96,6 +96,8 @@ def play_late_cable(rack):
 
     heir.sh("virsh suspend web")
     lost.sh(f"echo Y >{RECOVER}; ip rule add from {lost.address()} table main")  # a later rule must not outrank the block
+    if leaks:
+        lost.sh(f"ip route add {rack.storage.server.address()} dev vmbr0 table local")
     lost.heal()
     lost.succeeds(RECONNECT, 15)
     rack.wait_for(before.reset, "the isolated node is reset", every_s=0.1)

@@ -2,6 +2,8 @@
 
 import time
 
+import pytest
+
 from lab.rack.nfs_story import RECOVER, Before, cut_all, diagnosis, play_late_cable
 from lab.rack.recipe import SHARE
 
@@ -13,6 +15,13 @@ def test_a_late_cable(recipe):
     lost = recipe.holder()
     play_late_cable(recipe)
     assert diagnosis(lost)["last_reset"]
+
+
+def test_the_late_cable_lands_an_old_write_if_the_isolation_leaks(recipe):
+    """Without this control, the test above could pass because no write is pending."""
+    with pytest.raises(AssertionError, match="an old write has landed"):
+        play_late_cable(recipe, leaks=True)
+    recipe.witness.forget()
 
 
 def test_an_outage_of_the_switch(recipe):
