@@ -57,8 +57,11 @@ def test_ceph() -> None:
             return rack.storage.server.run(["ceph", "osd", "blocklist", *words]).stdout.splitlines()
 
         before = Before(rack)
-        n1.cut(STORAGE)
+        # The monitor still answers, so only QEMU's own connections show the fault.
+        silent_osd = f"to {n1.address(STORAGE)} ipproto tcp sport 6800-7568 blackhole".split()
+        rack.storage.server.run(["ip", "rule", "add", *silent_osd])
         await_failed_disk(rack, n1, "its server does not answer")
+        rack.storage.server.run(["ip", "rule", "delete", *silent_osd])
         before.assert_unharmed()
 
         n1.sh(f"{HOOK} release n2 {n2.address()} rbd:vms/web")
