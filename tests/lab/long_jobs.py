@@ -42,7 +42,7 @@ def _brake(name):
 
 
 def begin(node, name, command):
-    """Start a command of virsh about this guest, and return its process. The job crawls until `unthrottle`."""
+    """Start a command of virsh about this guest, and return its process. The job crawls until `hurry`."""
     node.path(_brake(name)).touch()
     words = ["virsh", "-q", "-c", "qemu:///system", command]
     return node.popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
