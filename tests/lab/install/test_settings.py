@@ -44,7 +44,7 @@ def test_an_agent_is_added_while_a_node_is_away(machine_can: None) -> None:
             done = n3.cli("settings", "set", "fencing.margin_ms=400")
         assert "n2, n3: /etc/corolistener/corolistener.toml overrides fencing.margin_ms" in done.stderr
         assert (other.returncode, shown(n3)["values"]) == (0, {"vms.max_per_node": 9, "fencing.margin_ms": 400})
-        assert "n2, n3: to apply vms.max_per_node, run `corolistener settings restart`" in n3.cli("check", check=False).stdout
+        assert "n2, n3: to apply vms.max_per_node, run `systemctl restart corolistener`" in n3.cli("check", check=False).stdout
         assert "nothing is restarted: n1 is not a member" in assert_refused(n2, "settings", "restart")
 
         n1.power_on(start=True)

@@ -30,7 +30,7 @@ mount -t tmpfs -o mode=755 dev /run/dev
 cp -ax /dev/. /run/dev
 for each in pts shm; do mount --bind /dev/$each /run/dev/$each; done
 mknod /run/dev/drbd7400 b {major} {minor}
-mkdir /run/dev/mirror
+mkdir -p /run/dev/mirror
 ln -s /dev/drbd7400 /run/dev/mirror/data
 mount --make-rprivate /run/dev
 umount --lazy /dev
