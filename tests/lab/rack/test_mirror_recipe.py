@@ -145,7 +145,8 @@ def test_a_scrub_finds_a_bad_sector(story):
     host = story.host
     story.rack.run(host, "corolistener settings set vms.resync_bandwidth_mib=60")
     play(story, *page("Scrub"))
-    host.sh("drbdsetup show mirror-web | grep -E 'c-min-rate\\s+0k'")
+    has_half = "drbdsetup show mirror-web | grep -E 'c-max-rate\\s+30720k'"
+    story.rack.wait_for(lambda: host.succeeds(has_half), "each of the two mirrors has its share", LIMIT_S)
     host.sh("corolistener settings unset vms.resync_bandwidth_mib")
     add_bad_sector(host)
     assert not host.succeeds("corolistener mirror verify web")
