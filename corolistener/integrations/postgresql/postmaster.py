@@ -84,7 +84,10 @@ def start_as_standby(data: Directory, within_s: int = START_S) -> None:
     log, said = _log_file_path(data), ""
     offset = os.path.getsize(log) if os.path.exists(log) else 0
     if find_running_server(data) is None:
-        said = _launch_server(data, within_s)
+        try:
+            said = _launch_server(data, within_s)
+        except OSError as error:  # a full disk
+            said = str(error)
     else:
         wait_until(lambda: not _is_starting(data), within_s)
     if find_running_server(data) is not None:

@@ -125,6 +125,28 @@ def test_a_demoted_primary_is_a_standby(host, promoted):
     assert (host.path / "standby.signal").exists()
 
 
+@pytest.fixture
+def former_upstream(host):
+    """The server runs as a primary, and still names the server that it once followed. Return the file with that setting."""
+    postmaster.start_as_standby(host.data)
+    host.data.update_auto_conf(primary_conninfo="host=192.0.2.9")
+    (host.path / "standby.signal").unlink()
+    return host.path / "postgresql.auto.conf"
+
+
+def test_a_demoted_primary_forgets_its_former_upstream(host, former_upstream):
+    demote.demote(host.data)
+    assert postmaster.find_running_server(host.data)
+    assert "192.0.2.9" not in former_upstream.read_text()
+
+
+def test_a_demotion_succeeds_if_the_upstream_cannot_be_cleared_and_the_server_stays_down(host, former_upstream):
+    former_upstream.with_suffix(".conf.new").mkdir()  # the write fails, as on a full disk
+    demote.demote(host.data)
+    assert postmaster.find_running_server(host.data) is None
+    assert host.data.has_marker("failed")
+
+
 def test_a_follower_takes_no_writes_while_it_waits_for_a_primary(host):
     postmaster.start_as_standby(host.data)
     (host.path / "standby.signal").unlink(missing_ok=True)
