@@ -48,7 +48,7 @@ def add_arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status. Raises ConfigError, RequestRefused.
 
-    `hooks status` returns 1 if libvirt's hook is missing, or differs from the hook that `hooks install` would write.
+    `hooks status` returns 1 if libvirt's hook is missing, not executable, or not the one that `hooks install` would write.
     """
     if "perform" in args:
         return int(args.perform(args))
@@ -56,6 +56,9 @@ def run(args: argparse.Namespace) -> int:
     if args.action == "status":
         wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
         found = _read_installed_hook(place)
+        if found == wanted and not os.access(place, os.X_OK):
+            print(f"{place}: not executable, so libvirt ignores it: `corolistener hooks install`")
+            return 1
         print(f"{place}: {_describe_installed_hook(found, wanted)}")
         return int(found != wanted)
     vmmanager_link.create_if_needed()

@@ -410,5 +410,6 @@ def test_check_asks_for_a_restart_of_libvirt_after_an_installation_but_not_after
 
 def test_an_installation_makes_the_hook_executable_again(typed: Type, hook: Path, libvirt: Path) -> None:
     hook.chmod(0o644)
+    assert typed("hooks", "status", "--directory", str(libvirt)).status == 1
     assert typed("hooks", "install", "--directory", str(libvirt)).status == 0
     assert hook.stat().st_mode & 0o100
