@@ -16,8 +16,8 @@ MakeCluster = Callable[..., Cluster]
 TOKEN_MS = 2000
 NEWER = "99.0"
 LONGEST = (
-    "xen_hosts", "manual", "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_requests",
-    "install_by_hand", "history", "shutdown_systemd", "pull", "install", "database_hook", "watchdog_guest", "takeover", "votes",
+    "xen_hosts", "package_upgrade", "rpm", "package", "plain_libvirt", "cli", "manual", "user_migrations", "trial_matrix",
+    "install_vms", "walk", "cockpit", "views", "install", "long_jobs", "watchdog_guest", "manual_vms", "xapi", "recover",
 )  # fmt: skip
 """These files of tests start first, so that none runs alone at the end. Files that compute alternate with files that wait."""
 BEFORE = pytest.StashKey[set[str]]()
