@@ -41,16 +41,17 @@ def test_a_bridge_and_the_paths_in_the_arguments_of_qemu_are_needs(made) -> None
     def lacks() -> set[tuple[int, str]]:
         return {(each["node"], each["need"]) for each in vm_record(n1, "app")["lacks"]}
 
-    of_n1 = {(1, f"bridge {BRIDGE}"), (1, f"file {file}")}
-    of_n2 = {(2, f"bridge {BRIDGE}"), (2, f"directory {logs}")}
-    wait_for(lambda: lacks() == of_n1 | of_n2, "each node has reported what it lacks", every=0.2)
+    bridges = {(1, f"bridge {BRIDGE}"), (2, f"bridge {BRIDGE}")}
+    wait_for(lambda: lacks() == bridges, "the first need that each node lacks is shown", every=0.2)
     assert f"bridge {BRIDGE}" in assert_refused(n1, "vm", "migrate", "app", "--to", "n2")
     assert f"bridge {BRIDGE}" in n1.cli("plan", "--lose", "n3", check=False).stdout
     assert f"bridge {BRIDGE}" in n1.cli("drain", "n3", "--dry-run", check=False).stdout
 
+    for node in (n1, n2):
+        node.ip(f"link add {BRIDGE} type bridge")
+    wait_for(lambda: lacks() == {(1, f"file {file}"), (2, f"directory {logs}")}, "the next needs are shown", every=0.2)
     n2.run(["mkdir", "-m", "777", logs])
-    n2.ip(f"link add {BRIDGE} type bridge")
-    wait_for(lambda: lacks() == of_n1, "n2 has both now", every=0.2)
+    wait_for(lambda: lacks() == {(1, f"file {file}")}, "n2 has everything now", every=0.2)
     n1.cli("vm", "relocate", "app")
     made.runs_on("app", n2)
     assert not noted(n1, "vm-failed", vm="app")
@@ -66,7 +67,7 @@ def test_a_directory_for_virtiofs_is_shared_if_its_path_is(made) -> None:
         n3.hypervisor.define(name, domain_xml(name).replace("</devices>", devices))
         n3.hypervisor.virsh("start", name)
     made.cared_for("web")
-    assert "not on shared storage: filesystem: /run/data" in n3.cli("vm", "list").stdout
+    assert "/run/data is not on shared storage" in n3.cli("vm", "list").stdout
     assert not vm_record(n1, "local")
 
     promised = "cannot be migrated" not in n1.cli("drain", "n3", "--dry-run", check=False).stdout

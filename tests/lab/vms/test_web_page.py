@@ -47,7 +47,7 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
         browser.shows("n1 is off", "2 of 3", "6 of 6", "Loss of n1", "over after", "n2 is master", "then on")
         for name in ("web", "db"):
             browser.shows(name, within=f"#node-{world.runs_on(name, n2, n3).nodeid}")
-        browser.shows("has started", within=".brief")
+        browser.shows("web started on", within=".brief")
         assert (browser.text(".node:has(.role) h3 a"), browser.value("window.loaded")) == ("n2", "once")
         look("taken-over")
 
