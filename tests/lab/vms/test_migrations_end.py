@@ -67,6 +67,7 @@ def assert_untouched(made: Vms, node: Node, name: str, pid: int) -> None:
     assert "throttle" not in node.hypervisor.virsh("qemu-monitor-command", name, '{"execute": "query-migrate"}')
 
 
+@pytest.mark.alone  # a starved guest writes too little, and its migration converges
 def test_a_busy_guests_migration_is_cancelled_given_up_and_stalls(made: Vms) -> None:
     n1, n2, n3 = made.on
     start_busy(made, n3, "busy")
