@@ -25,7 +25,7 @@ from corolistener.core.protocol.events import (
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId, VmName
 
-from .test_invariants import ROW, acting
+from .test_invariants import ROW, acting_master
 
 A = VmName("a")
 VM = Vm(A, 1024, 1)
@@ -140,7 +140,7 @@ def test_who_sees_no_vms_may_have_those_that_the_ledger_places_here(rows: tuple[
 
     Found by the simulator: seed 20125, with two to five nodes and eight VMs.
     """
-    core = acting(*rows)
+    core = acting_master(*rows)
     core.state.config = replace(core.state.config, vms=VmConfig(hypervisor=False))
     core.state.instances.known = False
     core.enter_broken_mode()

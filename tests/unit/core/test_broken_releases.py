@@ -5,11 +5,11 @@ from corolistener.core.protocol.actions import KillService, ReleaseLock
 from corolistener.core.protocol.events import Finished, Outcome, Result, TimePassed
 from corolistener.ids import Instant
 
-from .test_invariants import NOW, acting
+from .test_invariants import NOW, acting_master
 
 
 def test_a_kill_that_fails_is_repeated() -> None:
-    core = acting()
+    core = acting_master()
     core.step(TimePassed(), NOW)
     (kill,) = [each for each in core.enter_broken_mode() if isinstance(each, KillService)]
     core.step(Finished(kill.ticket, Outcome(Result.FAILED, "process 17 is still there")), NOW)

@@ -23,7 +23,7 @@ from corolistener.core.vms.instance import Instance, Operation, Shutdown
 from corolistener.ids import Instant, Ticket
 from unit.core.mastership.test_service_limits import hello
 
-from .test_invariants import ME, NOW, OTHER, ROW, A, acting
+from .test_invariants import ME, NOW, OTHER, ROW, A, acting_master
 
 CLOUD = CloudAddress("192.0.2.9", 24, "eth0")
 
@@ -39,7 +39,7 @@ def logged(s: State) -> list[NoteCode]:
 
 
 def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4, shutdown=Shutdown(NOW))
     assert Instant(NOW + s.config.vms.shutdown_ms) in reconciler.next_deadlines(s)
     s.instances.vms[A.name] = Instance(A, shutdown=Shutdown(NOW))
@@ -47,7 +47,7 @@ def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
 
 
 def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     assert reminders.next_deadlines(s) == []
     s.remind_at = Instant(9000)
     assert reminders.next_deadlines(s) == [9000]
@@ -68,7 +68,7 @@ def test_kills_that_fail_are_repeated_ever_more_seldom() -> None:
 
 @pytest.mark.parametrize("member", [True, False])
 def test_only_a_member_of_the_view_gets_a_lease(member: bool) -> None:
-    s = acting().state
+    s = acting_master().state
     s.quorum.needed, s.quorum.votes = 2, dict.fromkeys((ME, OTHER), 1)
     s.lease.ends, s.lease.stirred, s.lease.returned = None, True, [Sent(NOW, {OTHER})]
     if not member:
@@ -79,7 +79,7 @@ def test_only_a_member_of_the_view_gets_a_lease(member: bool) -> None:
 
 def test_a_row_that_changes_in_this_pass_is_thawed_in_the_next_one() -> None:
     frozen = replace(ROW, frozen="runs twice")
-    s = acting(frozen).state
+    s = acting_master(frozen).state
     for peer in s.group.peers:
         s.group.peers[peer] = replace(s.group.peers[peer], inventory=replace(s.group.peers[peer].inventory, complete=True))
     draft, changed = adoption.Draft(s), replace(frozen, vm=replace(A, cpus=2))
@@ -93,7 +93,7 @@ def test_a_row_that_changes_in_this_pass_is_thawed_in_the_next_one() -> None:
 
 @pytest.mark.parametrize("master", [True, False])
 def test_only_an_acting_master_announces_its_cloud_ip_in_a_new_view(master: bool) -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, cloud=CLOUD)
     s.role.acting, s.duties.address.had = master, True
     mastership.on_view_formed(s, ViewFormed(form_view({ME: hello()}, s.group.ring)), NOW)
@@ -102,7 +102,7 @@ def test_only_an_acting_master_announces_its_cloud_ip_in_a_new_view(master: bool
 
 @pytest.mark.parametrize("cloud", [CLOUD, None])
 def test_a_conflict_is_answered_only_while_a_cloud_ip_is_configured(cloud: CloudAddress | None) -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, cloud=cloud)
     address.on_address_event(s, AddressConflict("52:54:00:00:00:01"), NOW)
     assert does(s, AnnounceAddress) is (cloud is not None)
@@ -110,7 +110,7 @@ def test_a_conflict_is_answered_only_while_a_cloud_ip_is_configured(cloud: Cloud
 
 @pytest.mark.parametrize(("result", "codes"), [(Result.FAILED, [NoteCode.VM_FAILED]), (Result.SUPERSEDED, [])])
 def test_a_superseded_operation_is_not_logged_as_a_failure(result: Result, codes: list[NoteCode]) -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     s.instances.vms[A.name] = Instance(A, ticket=Ticket(7), operation=Operation.START)
     assert operations.on_operation_finished(s, Ticket(7), Outcome(result), NOW)
     assert logged(s) == codes
@@ -118,7 +118,7 @@ def test_a_superseded_operation_is_not_logged_as_a_failure(result: Result, codes
 
 @pytest.mark.parametrize(("ends", "codes"), [(None, [NoteCode.LEASE_GAINED]), (NOW + 1, [])])
 def test_a_new_lease_is_logged_and_a_renewal_is_not(ends: Instant | None, codes: list[NoteCode]) -> None:
-    s = acting().state
+    s = acting_master().state
     s.quorum.needed, s.quorum.votes = 2, dict.fromkeys((ME, OTHER), 1)
     s.lease.ends, s.lease.stirred, s.lease.returned = ends, True, [Sent(NOW, {OTHER})]
     view_changes.heartbeat_and_renew_lease(s, NOW)
@@ -128,7 +128,7 @@ def test_a_new_lease_is_logged_and_a_renewal_is_not(ends: Instant | None, codes:
 
 @pytest.mark.parametrize("promotes", [True, False])
 def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(promotes: bool) -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, serving=Serving(promotes=promotes))
     s.role.acting, s.duties.database.had, s.duties.service.had = False, True, False
     mastership.reconcile_duties(s, NOW)
@@ -137,7 +137,7 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
 
 @pytest.mark.parametrize("hypervisor", [True, False])
 def test_only_a_node_with_a_hypervisor_sends_inventories(hypervisor: bool) -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     s.config = replace(s.config, vms=VmConfig(hypervisor=hypervisor))
     inventory.send_if_changed(s, NOW)
     assert does(s, Multicast) is hypervisor
@@ -145,7 +145,7 @@ def test_only_a_node_with_a_hypervisor_sends_inventories(hypervisor: bool) -> No
 
 @pytest.mark.parametrize(("replication", "replicas"), [(True, ("192.0.2.2",)), (None, ("192.0.2.2",)), (False, ())])
 def test_a_replica_is_a_listed_member_whose_replication_is_not_off(replication: bool | None, replicas: tuple[str, ...]) -> None:
-    s = acting().state
+    s = acting_master().state
     s.config = replace(s.config, serving=Serving(promotes=True))
     s.in_force.nodes = (NodeEntry(ME), NodeEntry(OTHER, address="192.0.2.2", replication=replication))
     assert standby.other_replica_addresses(s) == replicas

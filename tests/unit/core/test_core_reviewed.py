@@ -14,7 +14,7 @@ from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.wire.later import OF_VM
 
-from .test_invariants import ME, OTHER, ROW, VERSION, A, acting
+from .test_invariants import ME, OTHER, ROW, VERSION, A, acting_master
 
 HERE = Report(A, VmState.SUSPENDED, rogue=True)
 ROOM = Capacity(ME, 1 << 20, 8)
@@ -31,7 +31,7 @@ def test_a_moving_vm_does_not_follow_its_user_before_its_nodes_were_asked_again(
     """A migration may still complete on a node that reported no instance. Without new reports, the VM could run
     on two nodes."""
     moving = replace(ROW, node=OTHER, to=OTHER, frozen="was started by hand on node 1")
-    s = acting(moving).state
+    s = acting_master(moving).state
     s.group.peers[ME] = replace(s.group.peers[ME], capacity=ROOM)
     reporting(s, me=Inventory((HERE,)), other=Inventory())
     draft = adoption.Draft(s)
@@ -42,7 +42,7 @@ def test_a_moving_vm_does_not_follow_its_user_before_its_nodes_were_asked_again(
 @pytest.mark.parametrize("room", [ROOM, None])
 def test_a_vm_that_does_not_move_follows_its_user_if_it_fits_there(room: Capacity | None) -> None:
     frozen = replace(ROW, node=OTHER, frozen="was started by hand on node 1", asked=True)
-    s = acting(frozen).state
+    s = acting_master(frozen).state
     s.group.peers[ME] = replace(s.group.peers[ME], capacity=room)
     reporting(s, me=Inventory((HERE,)), other=Inventory())
     draft = adoption.Draft(s)
@@ -54,7 +54,7 @@ def test_a_vm_that_does_not_move_follows_its_user_if_it_fits_there(room: Capacit
 
 
 def test_each_move_confirms_its_own_end() -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     assert not migration.begin_move(s, replace(ROW, asked=True), OTHER, live=True).asked
 
 
@@ -76,7 +76,7 @@ def test_a_member_that_does_not_know_an_addition_does_not_erase_it() -> None:
 
 
 def test_a_member_without_a_hypervisor_has_no_instances_unless_the_ledger_has_some_there() -> None:
-    s = acting(ROW).state
+    s = acting_master(ROW).state
     assert not member_reports.is_inventory_complete(s, OTHER), "nothing was reported yet"
     s.group.peers[OTHER] = replace(s.group.peers[OTHER], hypervisor=False)
     assert member_reports.is_inventory_complete(s, OTHER)
