@@ -182,12 +182,13 @@ def _clone(model, node, name, clone):
 
 
 def _shut_down(node, step, vm, allowed):
-    """A guest that has not booted yet misses the button."""
+    """A guest that has not booted yet misses the button. A user sees the end only when libvirt has cleaned up after QEMU."""
     step.writes = {"state": _states_after_stop(allowed)}
-    instance = looking.instances_by_uuid([node]).get(vm.uuid)
+    ask_for_id = f"virsh domid {vm.uuid}"
+    instance = shell(node, ask_for_id)
     failed, said = shell(node, f"virsh shutdown {vm.uuid}")
     if not failed:
-        step.sure = step.awaited and bool(poll(lambda: looking.instances_by_uuid([node]).get(vm.uuid) != instance, 6, 0.5))
+        step.sure = step.awaited and bool(poll(lambda: shell(node, ask_for_id) != instance, 6, 0.5))
     return failed, said
 
 
