@@ -25,8 +25,9 @@ from lab.waiting import wait_for
 
 SETTINGS = {"migrate_timeout_s": 20, "migrate_bandwidth_mib": 1, "migrate_network": f"{NETWORK6}:/64"}
 CLUSTER = {"timers": CALM, "vms": SETTINGS, "fencing": FENCING}
-BUSY = "fb 31c0 8ed8 66bb00002000 6766ff03 6681c300100000 6681fb00005000 72ec f4 ebe3"
-"""A boot sector that changes every page of 3 MiB at each tick of the timer. It relies on QEMU without KVM."""
+BUSY = "fb 31c0 8ed8 66bb00002000 6766ff03 6681c300100000 6681fb00005000 72ec 0f20e0 3480 0f22e0 f4 ebdb"
+"""A boot sector that changes every page of 3 MiB at each tick of the timer. It relies on QEMU without KVM.
+After each pass it toggles CR4.PGE, which flushes the TLB: QEMU misses further writes to a page that is in there."""
 BACKUP = f"""<domainbackup mode='pull'><server transport='unix' socket='/run/vm/backup.sock'/>
 <disks><disk name='hda' type='file'><scratch file='{SHARED}/scratch'/></disk></disks></domainbackup>"""
 
@@ -67,7 +68,6 @@ def assert_untouched(made: Vms, node: Node, name: str, pid: int) -> None:
     assert "throttle" not in node.hypervisor.virsh("qemu-monitor-command", name, '{"execute": "query-migrate"}')
 
 
-@pytest.mark.alone  # a starved guest writes too little, and its migration converges
 def test_a_busy_guests_migration_is_cancelled_given_up_and_stalls(made: Vms) -> None:
     n1, n2, n3 = made.on
     start_busy(made, n3, "busy")
