@@ -78,8 +78,10 @@ def restore_nodelists(world: World) -> None:
     """Reload corosync.conf where the operator's shorter nodelist keeps a node out of the ring. No daemon undoes that."""
     running = world.totem.nodes
     for node, corosync in running.items():
-        stored = world.read_corosync_conf(node)
         ignored = {other for other, its in running.items() if corosync.file.has_removed(other, its.file)}
+        if not ignored:
+            continue
+        stored = world.read_corosync_conf(node)
         if stored.version == corosync.file.version and not ignored.isdisjoint(stored.listed_nodes):
             world.reload_corosync(node)
 
