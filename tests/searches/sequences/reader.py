@@ -14,7 +14,7 @@ from corolistener.wire.control.older import fill_missing_keys
 from .events import Event
 from .room import TRY_MS, Room
 
-READS_ONLY = ("why", "status", "check", "plan")
+READS_ONLY = ("why", "status", "check", "plan", "vm show")
 REPAIRS = re.compile(r"bring |repair |start corolistener")
 
 
