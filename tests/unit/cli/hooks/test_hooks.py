@@ -14,7 +14,7 @@ from support.broken_programs import FILTERS, break_programs, in_each_way
 
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import Found
-from corolistener.cli.common import session
+from corolistener.cli.common import hook_age, session
 from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.hooks.hooks import MARK
 from corolistener.effects.vm.domain_xml import exclusively_written_disks
@@ -406,6 +406,12 @@ def test_check_asks_for_a_restart_of_libvirt_after_an_installation_but_not_after
     assert levels_after_install() == []
     hook.unlink()
     assert levels_after_install() == ["warning"]
+
+    time.sleep(0.05)
+    elsewhere = root / "another-hook"
+    elsewhere.touch()
+    hook_age.record_update(elsewhere, settings.paths.run, former_installed_at=0)
+    assert hook_age.installed_at(hook, settings.paths.run) == hook.stat().st_ctime, "that record is of another hook"
 
 
 def test_an_installation_makes_the_hook_executable_again(typed: Type, hook: Path, libvirt: Path) -> None:
