@@ -193,6 +193,7 @@ class Vm(Wishes, Mirrored):
     bound: Annotated[str, "The requirement that prevents all other nodes from starting the VM, or an empty string."]
     storage_problem: Annotated[str, "Which storage has failed on the VM's node, and what happens next, or an empty string."]
     advice: Annotated[str, "Why the VM waits or is in doubt, and what an operator can type, or an empty string."]
+    lock_holder: NotRequired[Annotated[int | None, "Id of the lost node whose lock delays the start, or null."]]
     lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
     networks: Annotated[list[Network], "The VM's networks of libvirt. One that differs between members has several entries."]
     unmanaged: Annotated[str, "Why the VM no longer qualifies for management on its node, or an empty string."]

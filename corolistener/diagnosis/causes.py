@@ -46,7 +46,7 @@ NO_LEASE = {"no-lease", "node-isolated", "reset-coming", "vms-suspended/no-lease
 NO_QUORUM = NO_LEASE | TAKEOVER | {"node-absent", "arbiter-refused", "ledger-closed", "vms-down/no-quorum", "vms-in-doubt"}
 NO_HEARTBEAT = {"heartbeat-disk-lost", "heartbeat-missing", "storage-slow/heartbeat", "node-takes-no-vms/disk-lost"}
 WITHOUT_COPY = {"mirror-behind", "mirror-frozen", "mirror-unusable"}
-OF_ABSENT_NODE = {"vms-in-doubt", "vms-down/no-room", "maintenance/leaving", *WITHOUT_COPY}
+OF_ABSENT_NODE = {"vms-in-doubt", "vms-down/no-room", "vms-held-up/lock", "maintenance/leaving", *WITHOUT_COPY}
 ONE_COPY = {"failover-blocked/mirror-behind", "reserve-too-small"}
 
 CAUSES = {

@@ -32,7 +32,7 @@ class Names:
 class Fault(NamedTuple):
     """What a rule finds. The part of `text` before its first colon is the headline. The default `subject` is the node.
 
-    `kind` and `hosts` serve to find its cause: which of the rule's cases it is, and the nodes of the VMs that it names.
+    `kind` and `hosts` serve to find its cause: which of the rule's cases it is, and the nodes on which its VMs depend.
     """
 
     text: str

@@ -94,11 +94,14 @@ def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") 
         why = why.replace(f"{NOT_PROTECTED}, because ", "")
     if why:
         text += f": {why}"
-    return Fault(text, remedy, subject=subject, kind=_fault_kind(group), hosts=tuple(vm["node"] for vm in vms))
+    hosts = tuple(vm.get("lock_holder") or vm["node"] for vm in vms)
+    return Fault(text, remedy, subject=subject, kind=_fault_kind(group), hosts=hosts)
 
 
 def _fault_kind(group: Notable) -> str:
-    """Return the kind of a group. That of suspended VMs is their reason, if they have one in common."""
+    """Return the kind of a group. That of suspended or starting VMs is their reason, if they have one in common."""
+    if group["kind"] == "starting" and all(vm.get("lock_holder") for vm in group["vms"]):
+        return "lock"
     if group["kind"] == "suspended" and not any(vm["pause"] for vm in group["vms"]):
         return "no-lease"
     if group["kind"] == "suspended" and all(vm["storage_problem"] for vm in group["vms"]):

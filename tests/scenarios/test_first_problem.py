@@ -14,7 +14,7 @@ from searches.sequences.room import Room, Timers
 NOTICED_S = 7
 """No node can know of a daemon that hangs before a lease is over."""
 LOOKS_S = (1, 4, NOTICED_S, 10, 16, 26, 36)
-GATE = {"pair-isolating: switch-long", "pair-isolating: n1 dies", "pair-isolating: nas-brief"}
+GATE = {"pair-isolating: switch-long", "pair-agents: n1 dies", "pair-isolating: n1 dies", "pair-isolating: nas-brief"}
 
 
 def cases():

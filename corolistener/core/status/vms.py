@@ -157,6 +157,7 @@ def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: It
         "addresses": list(addresses.addresses_of(vm)),
         "bound": need_binding_to_node(row, members, lacks),
         "advice": lock or _advice_for_vm(s, row, why, state),
+        "lock_holder": s.locks.holders[vm.name] if lock else None,
         "storage_problem": storages.describe_storage_problem(s, row),
         **mirrors.describe_for_vm(s, row, has_instance=bool(held)),
         "lacks": lacks,
