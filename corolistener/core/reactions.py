@@ -29,7 +29,6 @@ from corolistener.core.membership.facts import (
     NodesLost,
     PrimaryViewJoined,
     QuorumLost,
-    Readmitted,
     RestartAnnounced,
     RingLeft,
     ServiceReleased,
@@ -38,7 +37,7 @@ from corolistener.core.membership.facts import (
 )
 from corolistener.core.mirrors import knowledge
 from corolistener.core.operators import vm_requests
-from corolistener.core.recovery import adoption, calm, relocation
+from corolistener.core.recovery import calm, relocation
 from corolistener.core.state import State
 from corolistener.core.vms import abandonment, activation, inventory, reconciler
 from corolistener.core.xapi import room as xapi
@@ -76,10 +75,8 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     RestartAnnounced: (proofs.on_restart_announced,),
     NodeLeft: (proofs.on_farewell, possible_holders.on_service_released),
     ServiceReleased: (possible_holders.on_service_released,),
-    Readmitted: (adoption.on_readmitted,),
     ViewFormed: (
         replication.on_view_formed,
-        adoption.on_view_formed,
         proofs.on_view_formed,
         reconciler.on_view_formed,
         abandonment.on_view_formed,

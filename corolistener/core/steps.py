@@ -332,7 +332,7 @@ def run_pass(s: State, now: Instant) -> None:
     """Run all steps, and record when the next pass is due."""
     before = len(s.out.actions)
     s.pace.due = _earliest_after([at for step in STEPS for at in step(s, now)], now)
-    s.pace.batch_at = Instant(now + pass_gate.BATCH_MS)
+    s.pace.record_pass(pass_gate.pass_interval_ms(s), now)
     s.pace.last_pass_was_idle = all(map(pass_gate.needs_no_follow_up_pass, s.out.actions[before:]))
 
 

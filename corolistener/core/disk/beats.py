@@ -10,6 +10,8 @@ life. No member is fenced only because it has lost its path.
 Both sides beat faster after a loss, because request, promise, answer and second reading would otherwise take a beat each.
 """
 
+from dataclasses import replace
+
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import LeaseExpired
 from corolistener.core.model.disk import Cell, Mail, Reading
@@ -52,10 +54,15 @@ def is_own_life_on_disk(s: DiskScope) -> bool:
 
 def mark_slow_if_overdue(s: DiskScope, now: Instant) -> None:
     """Count the path as slow if the beat in flight is overdue. It is lost only when a single call takes `stale_ms`."""
-    disk = s.disk
-    if disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why):
-        disk.slow, disk.turn = True, disk.turn + 1
+    if has_become_slow(s, now):
+        s.disk.slow = True
         s.out.log(NoteCode.DISK_SLOW, limit_ms=overdue_after_ms(s))
+
+
+def has_become_slow(s: DiskScope, now: Instant) -> bool:
+    """Return whether the beat in flight is overdue, and the path still counts as healthy."""
+    disk = s.disk
+    return disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why)
 
 
 def next_deadline(s: DiskScope) -> Instant | None:
@@ -134,6 +141,19 @@ def on_beat_finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instan
     return True
 
 
+def repeats_last_beat(s: DiskScope, outcome: Outcome) -> bool:
+    """Return whether a beat has found what the last one found: the members' cells, changed only in their sequences."""
+    disk = s.disk
+    reading = outcome.disk
+    if outcome.result is not Result.DONE or reading is None or disk.why or disk.slow or disk.read_at is None:
+        return False
+    if reading.mail or disk.mail or reading.unreadable or disk.unreadable or disk.writing not in reading.cells:
+        return False
+    if not {cell.node for cell in reading.cells} == disk.cells.keys() == s.group.peers.keys():
+        return False
+    return all(replace(cell, sequence=disk.cells[cell.node].sequence) == disk.cells[cell.node] for cell in reading.cells)
+
+
 def _is_foreign_disk(s: DiskScope, reading: Reading) -> bool:
     """Return True if the cells of the other nodes all name another cluster."""
     named = {cell.cluster for cell in reading.cells if cell.node != s.me}
@@ -151,8 +171,6 @@ def _record_reading(s: DiskScope, reading: Reading, now: Instant) -> None:
     for node, cell in cells.items():
         if cell.rank > disk.ranks.setdefault(node, cell.rank) or _moves_after_reformat(disk.before.get(node), cell):
             disk.ranks[node], disk.moved[node] = cell.rank, now
-        disk.turn += bool(cell.answered)
-    disk.turn += s.arbiter.undecided
     _record_takeover_signs(s, now)
 
 
@@ -196,19 +214,19 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
     disk, own = s.disk, s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
-        disk.turn += disk.read_at is None  # the members wait for the first report of the path
         disk.read_at, disk.took_ms = disk.began, now - disk.began
         # half, so that a beat near the limit does not flap
         if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
             if disk.is_loss_logged or disk.slow:
                 s.out.log(NoteCode.DISK_BACK)
-            disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
+            disk.why = ""
+            disk.slow = False
             disk.is_loss_logged = False
         return
     if disk.writing is not None:
         _record_failure(s, "this node's cell is not as it was written")
     else:
-        disk.beat_at, disk.turn = now, disk.turn + 1
+        disk.beat_at = now
     if not disk.life:
         disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
         s.arbiter.inherit_claim(own.claim if own is not None else None)
@@ -224,8 +242,6 @@ def _record_failure(s: DiskScope, why: str) -> None:
     if not (disk.is_loss_logged or awaits_ledger):
         s.out.log(NoteCode.DISK_LOST, why=why)
         disk.is_loss_logged = True
-    if not disk.why:
-        disk.turn += 1
     disk.why = why
     disk.slow = False
 

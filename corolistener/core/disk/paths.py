@@ -49,7 +49,7 @@ def report_and_track_paths(s: DiskScope, now: Instant) -> None:
 
 
 class DiskReportKey(NamedTuple):
-    """Memo key: this node reports its path again when the key changes."""
+    """This node reports its path again when the key changes."""
 
     report: DiskReport
     epoch: Epoch

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.disk import Cell, Claim, Mail
-from corolistener.core.model.memo import LastSeen
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.messages import DiskReport
 from corolistener.ids import Instant, NodeId, Ticket
@@ -113,7 +113,6 @@ class DiskState:
     - `spared_at`: when the disk last showed that no other node has taken this node's VMs.
     - `alone_at`: when it last showed no other node that moves and has a lease. `back_at`: when it answered after an outage.
     - `written_off`: True if the last reading showed a node that has a lease, and a proof that this node runs nothing.
-    - `turn`: counts the readings that need a full pass.
 
     Paths (core/disk/paths):
     - `reports`: what each member has reported about its own path.
@@ -145,7 +144,6 @@ class DiskState:
     alone_at: Instant = Instant(0)
     back_at: Instant | None = None
     written_off: bool = False
-    turn: int = 0
 
     reports: dict[NodeId, DiskReport] = field(default_factory=dict)
     apart: dict[NodeId, Instant] = field(default_factory=dict)

@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.later import has_stored_field, with_fields
-from corolistener.core.model.rows import Placed, RowLater, Rows, Version, is_same_term
+from corolistener.core.model.rows import Placed, RowLater, Version, is_same_term
 from corolistener.ids import NodeId, VmName
 
 
@@ -31,12 +31,6 @@ def with_adoption_mark(s: LedgerScope, row: Placed) -> Placed:
 def without_adoption_mark(row: Placed) -> Placed:
     """Return the row of a VM whose node has stored the label or the row."""
     return replace(row, later=with_fields(row.later, adopted=None)) if has_stored_field(row.later, "adopted") else row
-
-
-def count_adoption_rows(rows: Rows) -> int:
-    """Return the number of rows in a change that is only about VMs that stay on their first node; 0 for any other change."""
-    only = all(row.generation == 1 and row.relocatable for row in rows.placed) and rows == Rows(placed=rows.placed)
-    return len(rows.placed) if only else 0
 
 
 def unstored_rows(s: LedgerScope, node: NodeId) -> list[Placed]:
@@ -69,12 +63,6 @@ def may_keep_removed_row(s: LedgerScope, node: NodeId, name: VmName) -> bool:
     if name in s.replica.ledger.placements:
         return False
     return not has_stored_term(s, node) or s.replica.acks.get(node, Version()).index < s.replica.changed.get(name, 0)
-
-
-def awaits_disk(s: LedgerScope, node: NodeId) -> bool:
-    """Return True if the start or the end of an adoption waits for a write of this member."""
-    names = s.group.peers[node].inventory.by_name if node in s.group.peers else ()
-    return bool(rows_marked_in_earlier_terms(s, node)) or any(may_keep_removed_row(s, node, name) for name in names)
 
 
 def _adoption_mark(row: Placed) -> Version | None:

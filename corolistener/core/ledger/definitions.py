@@ -85,11 +85,6 @@ class DefinitionStore:
     sweep_at: Instant | None = None
     sweeping: SweepDefinitions | None = None
 
-    def is_routine_write_outcome(self, ticket: Ticket, outcome: Outcome) -> bool:
-        """Return True if the action `ticket` has written definitions successfully, and none of them must be multicast."""
-        written = self.writing.get(ticket)
-        return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
-
     def on_definitions_listed(self, event: DefinitionsListed) -> None:
         """Load the list of definitions on disk. Do not send them again, because they were multicast when first stored."""
         self.on_disk |= set(event.definitions)
@@ -220,16 +215,16 @@ class DefinitionStore:
         self.refused[texts[0].name] = outcome.why or outcome.result.value
         out.log(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
-    def send_and_retry_writes(self, now: Instant, out: Out, burst: bool = False) -> None:
+    def send_and_retry_writes(self, now: Instant, out: Out) -> None:
         """Send definitions, or read them for that, and retry failed writes when they are due.
 
-        Local definitions are sent together in a burst, or if they are many.
+        Local definitions are sent together if they are many.
         """
         if not self.to_multicast and not self.failed:
             return
         ready = sorted((self.to_multicast & self.on_disk) - self.on_its_way - set(self.reading.values()))
         own = [key for key in ready if key in self.own]
-        if len(own) > (0 if burst else WORK_MOST):
+        if len(own) > WORK_MOST:
             self._send_batch(own, out)
             ready = [key for key in ready if key not in self.own]
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:

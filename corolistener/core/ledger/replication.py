@@ -149,8 +149,12 @@ def is_stored(s: LedgerScope, index: int) -> bool:
 # -- delivered messages
 
 
+def is_new_acknowledgement(s: LedgerScope, sender: NodeId, stored: Version) -> bool:
+    return stored > s.replica.acks.get(sender, NOTHING)
+
+
 def on_heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
-    if stored > s.replica.acks.get(sender, NOTHING):
+    if is_new_acknowledgement(s, sender, stored):
         s.replica.acks[sender] = stored
         if sender != s.me and stored > s.replica.heard.get(sender, NOTHING):
             s.replica.heard[sender] = stored
@@ -198,7 +202,6 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         replica.clear_write_queue()
         replica.queue_for_writing(replica.ledger.all_rows())
     replica.open = True
-    replica.concerned += 1
     s.out.told.pop("ledger-waits", None)
     advance_committed_index(s)
     owner, owned = replica.ledger.cluster, replica.ledger.owned
@@ -264,14 +267,9 @@ def on_append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool
 
 
 def _track_changed_vms(s: LedgerScope, rows: Rows) -> None:
-    """Record the ledger index at which each VM changed, and count the changes that concern this node."""
-    replica = s.replica
-    uuids = {instance.vm.uuid for instance in s.instances.vms.values()}
+    """Record the ledger index at which each VM changed."""
     for name in (*rows.forgotten, *(each.vm.name for each in rows.placed)):
-        replica.changed[name] = replica.version.index
-        replica.concerned += name in s.instances.vms
-    replica.concerned += any(each.vm.uuid in uuids for each in rows.placed)
-    replica.concerned += any(s.me in each.holders for each in rows.placed)
+        s.replica.changed[name] = s.replica.version.index
 
 
 # -- sending
@@ -312,7 +310,7 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     definitions, rows = s.definitions, s.replica.ledger.placements
     if not s.group.settled:
         return
-    definitions.send_and_retry_writes(now, s.out, now < s.pace.burst_until)
+    definitions.send_and_retry_writes(now, s.out)
     if s.replica.unshelved:
         named = [rows[name].vm for name in s.replica.unshelved if name in rows]
         definitions.track_missing((vm.name, vm.definition) for vm in named if vm.definition)

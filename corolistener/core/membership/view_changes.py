@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.membership import admission, cluster_identity, old_daemons, verdict, votes
 from corolistener.core.membership.facts import (
@@ -14,7 +13,6 @@ from corolistener.core.membership.facts import (
     NodesLost,
     PrimaryViewJoined,
     QuorumLost,
-    Readmitted,
     RestartAnnounced,
     RingLeft,
     ServiceReleased,
@@ -22,7 +20,6 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.model.config import Cluster, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import build_voter_lists
 from corolistener.core.model.rows import Version
@@ -134,38 +131,17 @@ def _apply_arbiter_decision(s: MembershipScope) -> None:
     s.quorum.left_out, s.quorum.deciding = left_out, False
 
 
-class WholesInputs(NamedTuple):
-    """Memo key: while it is unchanged, `Quorum.wholes` and `Quorum.exclusive` are current."""
-
-    nodes_in_force: tuple[NodeEntry, ...]
-    local_cluster: Cluster
-    known_nodes: frozenset[NodeId]
-    sure_nodes: frozenset[NodeId]
-    votes: dict[NodeId, int]
-    offered_votes: int
-    two_node: bool
-
-
 def _update_voter_lists(s: MembershipScope) -> Facts:
-    """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
+    """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`)."""
     quorum = s.quorum
     quorum.without = _out_of_sync_sets(s)
-    inputs = WholesInputs(
-        nodes_in_force=s.in_force.nodes,
-        local_cluster=s.local_file.cluster,
-        known_nodes=frozenset(s.replica.ledger.known),
-        sure_nodes=s.replica.sure,
-        votes=quorum.votes,
-        offered_votes=quorum.offered,
-        two_node=quorum.two_node,
-    )
-    if not quorum.weighed.update_if_changed(inputs):
-        return
+    before = quorum.wholes
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     quorum.wholes = build_voter_lists(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
-    yield VotesChanged()
+    if quorum.wholes != before:
+        yield VotesChanged()
 
 
 def _out_of_sync_sets(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
@@ -277,12 +253,10 @@ def on_duties_released(s: MembershipScope, sender: NodeId, message: Released) ->
         yield ServiceReleased(sender)
 
 
-def on_readmission(s: MembershipScope, message: Verdict) -> Facts:
+def on_readmission(s: MembershipScope, message: Verdict) -> None:
     peer = s.group.peers.get(message.node)
     if peer is not None and peer.incarnation == message.incarnation and peer.disallowed:
         s.group.peers[message.node] = replace(peer, disallowed=False)
-        s.group.news += 1
-        yield Readmitted(message.node)
         s.out.log(NoteCode.ADMITTED, node=message.node)
 
 

@@ -15,17 +15,11 @@ from corolistener.ids import Instant, NodeId, VmName
 def refresh_from_ledger(s: MirrorsScope) -> None:
     """Read the rows again if the ledger has changed."""
     known = s.mirrors
-    if known.version == s.replica.version:
-        return
-    known.version = s.replica.version
     rows = mirrors.rows_of(s.replica.ledger)
     unchanged = {name: at for name, at in known.changed.items() if known.rows[name] == rows.get(name)}
     known.changed = {name: unchanged.get(name, s.replica.version) for name in rows}
-    upkeeps = upkeep.rows_of(s.replica.ledger)
-    if rows != known.rows or upkeeps != known.upkeep:
-        known.turn += 1
     known.rows = rows
-    known.upkeep = upkeeps
+    known.upkeep = upkeep.rows_of(s.replica.ledger)
     known.users = {}
     for _, placed in sorted(s.replica.ledger.placements.items()) if rows else ():
         for name in needs.mirrors_of(placed.vm):
@@ -157,7 +151,6 @@ def on_report_delivered(s: MirrorsScope, sender: NodeId, report: MirrorReport) -
     """Record a member's report."""
     s.mirrors.hosts[sender] = report.host
     s.mirrors.reports[sender] = {each.state.id: each for each in report.copies}
-    s.mirrors.turn += 1
 
 
 def on_view_formed(s: MirrorsScope, fact: ViewFormed, now: Instant) -> None:

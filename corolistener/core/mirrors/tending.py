@@ -38,7 +38,6 @@ def on_mirrors_seen(s: MirrorsScope, event: MirrorsSeen) -> None:
     s.mirrors.host = event.host
     before = _frozen_mirror_names(s)
     s.mirrors.copies = {each.id: each for each in event.copies}
-    s.mirrors.turn += 1
     after = _frozen_mirror_names(s)
     for name in sorted(after - before):
         s.out.log(NoteCode.MIRROR_FROZEN, mirror=name)
@@ -299,7 +298,6 @@ def on_step_finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Ins
     step = action.step
     tending = s.mirrors.tending[row.id]
     del tending.asked[step.lane]
-    s.mirrors.turn += 1
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
     if step is MirrorStep.VERIFY:
         checking.on_verify_finished(local_copy_state(s, row), tending, why, now)

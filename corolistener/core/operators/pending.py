@@ -121,11 +121,6 @@ class PendingRequests:
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)
 
-    @property
-    def watching(self) -> bool:
-        """True if an answer of this node depends on each change of the ledger and of the reports."""
-        return bool(self.followed or self.unconfirmed)
-
     def discard_queue(self) -> None:
         self.queue.clear()
         self.held.clear()

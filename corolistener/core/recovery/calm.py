@@ -34,7 +34,7 @@ class MemberHealth(NamedTuple):
 
 
 class CalmKey(NamedTuple):
-    """Memo key: a change restarts the hold-off."""
+    """A change restarts the hold-off."""
 
     epoch: Epoch
     present: tuple[NodeId, ...]

@@ -8,13 +8,12 @@ An automatic move that has failed is tried again after 2 and after 4 hold-offs, 
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import preferences
 from corolistener.core.model.preference_limits import FAILURES_MOST
 from corolistener.core.model.reports import VmState
-from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
+from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.placement import balance, choices, inputs, storage
 from corolistener.core.placement.balance import Goals, Rebalancing
 from corolistener.core.placement.board import GroupMove, Resident
@@ -37,16 +36,6 @@ WORK_PER_MS = 40
 OVERCOMMITS = "it would give up the room of [vms] tolerate"
 
 
-class SearchInputs(NamedTuple):
-    """Memo key: while it is unchanged, the master does not search for voluntary moves again."""
-
-    ledger_version: Version
-    news: int
-    calm_since: Instant
-    vms_backing_off: int
-    vms_resting: int
-
-
 def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     """Return the next change of the ledger for voluntary moves. The master calls this when it has nothing else to change."""
     ledger, pacing = s.replica.ledger, s.planning.pacing
@@ -62,15 +51,6 @@ def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     pacing.back_off, pacing.rests = (
         {vm: at for vm, at in each.items() if now < at} for each in (pacing.back_off, pacing.rests)
     )
-    key = SearchInputs(
-        ledger_version=s.replica.version,
-        news=s.group.news,
-        calm_since=pacing.calm_since,
-        vms_backing_off=len(pacing.back_off),
-        vms_resting=len(pacing.rests),
-    )
-    if not pacing.looked.update_if_changed(key):
-        return EMPTY
     found = _plan_or_begin_move(s, agenda, keeps, now)
     if not found:
         pacing.look_at = Instant(now + LOOK_MS)

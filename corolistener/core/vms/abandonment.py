@@ -24,7 +24,6 @@ no lease.
 """
 
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.fencing import drill_results, endurance, kinds
 from corolistener.core.membership import admission
@@ -137,22 +136,3 @@ def _may_vms_run_elsewhere(s: VmsScope, now: Instant) -> bool:
     if since is None or (least := shortest_proof_timeout_ms(s)) is None:
         return False
     return s.disk.written_off or not s.lease.ever_held or now >= max(since, s.disk.spared_at) + least
-
-
-class AbandonmentInputs(NamedTuple):
-    """This module's part of the reconciler's memo keys."""
-
-    abandoned: bool
-    promised_since: Instant | None
-    unlocked_storages: frozenset[str]
-    outdated_instances: int
-
-
-def memo_inputs(s: VmsScope, now: Instant) -> AbandonmentInputs:
-    """Return everything that decides which instances are given up, except the instances and their storages' failures."""
-    return AbandonmentInputs(
-        abandoned=is_node_abandoned(s, now),
-        promised_since=s.disk.promise.since,
-        unlocked_storages=s.config.vms.unlocked,
-        outdated_instances=len(s.instances.outdated),
-    )

@@ -107,7 +107,6 @@ def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operat
     if failed := volumes_of(row.vm) & s.volumes.failed.keys() - (s.volumes.active or frozenset()):
         instance.count_refused_start(why, now, s.config.timing)
         s.volumes.failed = {volume: said for volume, said in s.volumes.failed.items() if volume not in failed}
-        s.instances.turn += 1
     elif is_start_stalled(s, row):
         s.log_if_changed(f"volumes-{row.vm.name}", NoteCode.VOLUME_AWAITED, vm=row.vm.name, why=why)
     if not why:
@@ -127,7 +126,6 @@ def _await_target_volumes(s: VmsScope, instance: Instance, row: Placed, now: Ins
     whys += [each.why for each in blocking_nodes(s, row) if each.lasting or now >= until]
     if whys or now >= until:
         instance.move.record_refusal(row, whys[0] if whys else f"{target} has not activated {min(missing)}")
-        s.instances.turn += 1
     return False
 
 
@@ -196,13 +194,14 @@ def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]
 
 def _volumes_to_deactivate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the active volumes that belong to managed VMs, and that no VM needs here."""
-    ledger, volumes = s.replica.ledger, s.volumes
-    if volumes.listed.update_if_changed(s.replica.version):
-        volumes.managed = frozenset(each for row in ledger.placements.values() for each in volumes_of(row.vm))
+    ledger = s.replica.ledger
     there = [each.vm for each in s.instances.vms.values() if each.may_exist]
     unsure = [] if s.instances.known else list(ledger.placements_on(s.me))
     kept = {each for vm in (*there, *(row.vm for row in (*rows, *unsure))) for each in volumes_of(vm)}
-    return set(active & volumes.managed) - kept
+    unused = active - kept
+    if not unused:
+        return set()
+    return {each for row in ledger.placements.values() for each in volumes_of(row.vm)} & unused
 
 
 def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
@@ -220,7 +219,6 @@ def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: 
     _log_volume_changes(s, "activate", asked.activate)
     _log_volume_changes(s, "deactivate", asked.deactivate)
     volumes.asked, volumes.look_at = None, Instant(now + (RETRY_MS if failed or outcome.why else LOOK_MS))
-    s.instances.turn += 1
     return True
 
 
@@ -273,7 +271,6 @@ def on_report_delivered(s: VmsScope, sender: NodeId, report: VolumeReport) -> No
     """Record a member's report."""
     s.volumes.reports[sender] = report
     s.volumes.current.add(sender)
-    s.instances.turn += 1
 
 
 def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:

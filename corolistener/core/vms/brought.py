@@ -49,7 +49,6 @@ def on_lease_expired(s: VmsScope) -> None:
         if row is not None and outside.mark_of(row.vm):
             instance.brought = Brought.PERHAPS
             instance.lapsed_in = instance.lapsed_in or row.generation
-            s.instances.turn += 1
         else:
             _end_claim(s, instance, row)
 
@@ -69,10 +68,7 @@ def update_claim_from_row(s: VmsScope, instance: Instance, row: Placed | None) -
         _end_claim(s, instance, row)
     else:
         _claim_as_brought(s, instance)
-        s.instances.waiting.add(instance.vm.name)  # another member may still report an instance
-        if not instance.rogue:
-            instance.rogue = True
-            s.instances.turn += 1
+        instance.rogue = True
 
 
 def _is_marked_row_unchanged(row: Placed | None, generation: int) -> bool:
@@ -104,9 +100,7 @@ def _accept_placement(s: VmsScope, instance: Instance, row: Placed) -> None:
     if row.to or row.frozen:
         return
     instance.fresh = row.generation
-    if instance.rogue:
-        instance.rogue = False
-        s.instances.turn += 1
+    instance.rogue = False
     if instance.generation == row.generation and not is_news:
         _end_claim(s, instance, row)
 
@@ -119,13 +113,10 @@ def _claim_as_brought(s: VmsScope, instance: Instance) -> None:
         instance.pause.set_cause(Pause.USER)
     instance.brought = Brought.CLAIMED
     instance.lapsed_in = 0
-    s.instances.turn += 1
 
 
 def _end_claim(s: VmsScope, instance: Instance, row: Placed | None) -> None:
     """Treat the instance like any other from now on."""
-    if instance.brought is Brought.CLAIMED:
-        s.instances.turn += 1
     instance.brought = Brought.NO
     instance.lapsed_in = 0
     if instance.rogue and row is not None:

@@ -110,7 +110,6 @@ def check_operation_may_begin(
     elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
         late = f"{presence.node_name(s, placed.to)} has not promoted the mirror {missing[0].name}"
         instance.move.record_refusal(placed, why_stalled(s, placed) or late)
-        s.instances.turn += 1
     return not missing
 
 

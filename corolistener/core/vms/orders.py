@@ -42,7 +42,6 @@ def apply_committed_wish(s: VmsScope, instance: Instance, row: Placed) -> None:
         return
     if instance.ended and not written.has_current_saved_memory(s.instances, row, s.me):
         instance.ended = False
-        s.instances.turn += 1
         if wish.goal is Goal.STOP:  # the master may be dropping the wish just now, and the VM must stay off then too
             s.instances.stopped_in[row.vm.name] = row.vm.uuid, row.generation
     if wish.goal is Goal.RUN and instance.pause.cause in (Pause.USER, Pause.ASLEEP) and not instance.pause.woken:

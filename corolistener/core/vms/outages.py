@@ -68,7 +68,6 @@ def _apply_failure_changes(s: VmsScope, failed: tuple[StorageFailure, ...], now:
             instance.pause.set_trouble_count(0)
             instance.failures.delay_next_run(Instant(0))
     s.storages.failed = failed
-    s.instances.turn += 1
 
 
 def track_storage_failures(s: VmsScope, now: Instant) -> None:

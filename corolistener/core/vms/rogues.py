@@ -43,16 +43,14 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
     upto = replication.committed_index(s)
     for name in s.instances.vms if only is None else s.instances.vms.keys() & only:
         instance = s.instances.vms[name]
-        was_foreign = instance.foreign
         _update_foreign_flag(s, name, instance, sure)
-        s.instances.turn += was_foreign and not instance.foreign
         if name in s.instances.replaced:
             _untrack_replaced_vm(s, name, instance)
         row = s.replica.ledger.row_of(instance.vm)
         instance.fresh = fresh_memory_generation(s, instance, row)
         brought.detect_migration_from_outside(s, instance, row)
         if sure and is_unclaimed_by_cluster(s, instance, row) and replication.is_committed(s, name, upto):
-            s.instances.turn += pauses.attribute_unclaimed_pause(instance)
+            pauses.attribute_unclaimed_pause(instance)
 
 
 def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:
@@ -63,7 +61,6 @@ def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:
             return
         instance.ended = instance.state is None
     del s.instances.replaced[name]
-    s.instances.turn += 1
 
 
 def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
@@ -104,7 +101,6 @@ def on_definition_seen(s: VmsScope, event: DefinitionSeen) -> None:
     instances.written.update({name: event.written}) if event.written is not None else instances.written.pop(name, None)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
     was = instances.defined.pop(name, "")
-    instances.turn += 1
     if uuid:
         instances.defined[name] = uuid
         instances.undefined.discard(name)
@@ -203,5 +199,4 @@ def _is_being_started_by_user(instance: Instance) -> bool:
 def mark_as_rogue(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Mark the instance as rogue, and report that to the other members."""
     instance.rogue = True
-    s.instances.turn += 1
     s.out.log(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)

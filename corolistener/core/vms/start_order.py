@@ -17,7 +17,7 @@ from corolistener.ids import Instant, NodeId, VmName
 def startable_vm_names(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozenset[VmName]:
     """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
     rows, instances = s.replica.ledger.placements, s.instances.vms
-    absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
+    absent = {name for name in mine if instances[name].state is None}
     waiting = [rows[name].vm for name in absent if _waits_for_its_turn(s, rows[name])]
     awaited_order = boots.track_awaited_order(s, waiting, now)
     if not any(_is_ready_to_start(s, rows[name], upto) for name in absent):

@@ -4,13 +4,9 @@ The planner is asked what the master asks it for the drain. A VM stays in the re
 or this node would boot it again. Only a live migration that the master begins after all takes it out.
 """
 
-from typing import NamedTuple
-
 from corolistener.core.ledger import member_reports, wishes
-from corolistener.core.mirrors import dependence
 from corolistener.core.model.config import OnShutdown
-from corolistener.core.model.rows import Placed, Version
-from corolistener.core.model.view import Epoch
+from corolistener.core.model.rows import Placed
 from corolistener.core.placement import closed, inputs
 from corolistener.core.vms import departure
 from corolistener.core.vms.scope import VmsScope
@@ -18,17 +14,6 @@ from corolistener.ids import Instant, NodeId, VmName
 
 SETTLE_MS = 3000
 """How long an obstacle must last. A report of a job or a device may be that much older than their end."""
-
-
-class PlanInputs(NamedTuple):
-    """Memo key: while it is unchanged, the moves are not planned again."""
-
-    ledger_version: Version
-    epoch: Epoch
-    news: int
-    mirrors_turn: int
-    mirrors_settle_at: Instant | None
-    coming: set[NodeId]
 
 
 def track_vms_to_shut_down(s: VmsScope, now: Instant) -> frozenset[VmName]:
@@ -41,8 +26,7 @@ def track_vms_to_shut_down(s: VmsScope, now: Instant) -> frozenset[VmName]:
     targets = departure.possible_targets(s)
     leaving.unready_hosts.update(node for node in targets if _is_unready(s, node))
     coming = targets & leaving.unready_hosts
-    key = PlanInputs(s.replica.version, s.group.epoch, s.group.news, s.mirrors.turn, dependence.reports_settle_at(s), coming)
-    if s.group.settled and s.me in ledger.maintenance and leaving.planned.update_if_changed(key):
+    if s.group.settled and s.me in ledger.maintenance:
         rows = [row for row in ledger.placements_on(s.me) if row.node == s.me and not (row.to and row.live)]
         kept = asked.intersection(row.vm.name for row in rows)
         found = kept | _find_unplaced(s, [row for row in rows if row.vm.name not in kept], coming)

@@ -18,7 +18,7 @@ WARNS_AT = 4
 
 
 class HostReportKey(NamedTuple):
-    """Memo key: this host sends its report again when the key changes."""
+    """This host sends its report again when the key changes."""
 
     report: HostReport
     epoch: Epoch

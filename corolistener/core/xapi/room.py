@@ -45,7 +45,7 @@ class HostFacts(NamedTuple):
 
 
 class SnapshotKey(NamedTuple):
-    """Memo key: a change is stored at once, and not only after REFRESH_MS."""
+    """A change is stored at once, and not only after REFRESH_MS."""
 
     checkpoint: Checkpoint
     hosts: list[HostFacts] | None

@@ -5,7 +5,6 @@ copy has. If a VM has never had a copy, `vm start --force` acts like `--blank-st
 """
 
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.model import needs, origin
 from corolistener.core.model.migration.belongings import Copies, CopyOffer, are_elsewhere, copy_of
@@ -18,7 +17,7 @@ from corolistener.core.vms.belongings import fetching
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.local_state import Custody
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant, VmName
+from corolistener.ids import Instant
 
 
 def may_files_be_outdated(s: VmsScope, custody: Custody, row: Placed) -> bool:
@@ -63,7 +62,6 @@ def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operat
         return True
     if custody.failure:
         instance.count_refused_start(custody.failure, now, s.config.timing)
-        s.instances.turn += 1
     return False
 
 
@@ -99,8 +97,7 @@ def is_last_copy_pending(s: VmsScope) -> bool:
 def record_snapshots(s: VmsScope, observed: ObservedInstance) -> None:
     """Take note of an instance's snapshots."""
     name = observed.vm.name
-    if s.belongings.snapshots.pop(name, "") != observed.snapshots:
-        s.instances.turn += 1
+    s.belongings.snapshots.pop(name, None)
     if observed.snapshots:
         s.belongings.snapshots[name] = observed.snapshots
         s.belongings.found.add(observed.vm.uuid)
@@ -123,38 +120,14 @@ def with_copy_state(s: VmsScope, report: Report) -> Report:
     return report if vm is report.vm else replace(report, vm=vm)
 
 
-class CustodyVerdict(NamedTuple):
-    """One VM's part of a memo key: after a change, the reconciler examines the instances again."""
-
-    vm: VmName
-    has_files: bool
-    saved: bool
-    tie: str
-
-
 def refresh_copies_report(s: VmsScope) -> None:
-    """Prepare this node's report, and have the instances examined again if their belongings now allow something else."""
-    mine = s.belongings
-    ties = {name: _why_copy_may_be_stale(each) for name, each in mine.custodies.items()}
-    verdicts = tuple(
-        CustodyVerdict(
-            vm=name,
-            has_files=custody.files,
-            saved=custody.saved,
-            tie=ties[name],
-        )
-        for name, custody in mine.custodies.items()
-    )
-    if mine.verdicts.update_if_changed(verdicts):
-        s.instances.turn += 1
-        for name, why in ties.items():
-            if why:
-                s.log_if_changed(f"copy-{name}", NoteCode.NOT_COPIED, vm=name, why=why)
-            else:
-                s.out.told.pop(f"copy-{name}", None)
-    if (report := _build_copies_report(s)) != mine.report:
-        mine.report = report
-        s.instances.request_reconcile()
+    """Prepare this node's report, and log the VMs whose copy may be stale."""
+    for name, custody in s.belongings.custodies.items():
+        if why := _why_copy_may_be_stale(custody):
+            s.log_if_changed(f"copy-{name}", NoteCode.NOT_COPIED, vm=name, why=why)
+        else:
+            s.out.told.pop(f"copy-{name}", None)
+    s.belongings.report = _build_copies_report(s)
 
 
 def _build_copies_report(s: VmsScope) -> Copies:

@@ -35,7 +35,7 @@ def watch_migrations(s: VmsScope, now: Instant) -> list[Instant]:
     if not s.config.vms.migration.watched or s.mode in (Mode.LEFT, Mode.BROKEN):
         return []
     due: list[Instant] = []
-    for instance in map(s.instances.vms.__getitem__, s.instances.names_to_examine()):
+    for _, instance in sorted(s.instances.vms.items()):
         if instance.transfer is not None or instance.sending:
             row = s.replica.ledger.row_of(instance.vm)
             leaves = row is not None and row.node == s.me and row.to and row.live
@@ -52,7 +52,6 @@ def _watch_migration(s: VmsScope, instance: Instance, row: Placed | None, now: I
         transfer = before or Transfer((instance.generation, NO_NODE), None, Progress(now, now), now)
     if transfer is not before:
         instance.transfer = transfer
-        s.instances.turn += 1
     if transfer is None:
         return []
     if instance.sending and (why := _why_must_abort(s, instance, row, now)):
@@ -113,7 +112,6 @@ def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, no
         transfer.lag, transfer.note = moves.SLOW, f"its migration is slow: {why}"
     else:
         return
-    s.instances.turn += 1
     s.out.log(NoteCode.VM_MIGRATION_SLOW, vm=instance.vm.name, to=to, why=transfer.note)
 
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import waiver
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, is_same_term
 from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, ResumeVm, StartVm, StopVm, TicketedAction, Until
@@ -67,7 +67,7 @@ class VmChecker(VmRule):
         self.vague: dict[tuple[VmName, NodeId], int] = {}
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
-        self.looked, self.exemptions = Memo(), Exemptions()
+        self.looked, self.exemptions = LastSeen(), Exemptions()
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.waived_at: dict[NodeId, int] = {}

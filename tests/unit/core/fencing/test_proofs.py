@@ -17,9 +17,8 @@ from corolistener.core.protocol.actions import CancelFence, DropAddress, KillSer
 from corolistener.core.protocol.events import Outcome, Result, SendingLost
 from corolistener.core.protocol.messages import Hello, Refused, RequestForwarded, Term
 from corolistener.core.protocol.requests import FenceRequest
-from corolistener.core.recovery import relocation
 from corolistener.core.vms.instance import Instance
-from corolistener.ids import Instant, Ticket, VmName
+from corolistener.ids import Instant, Ticket
 from unit.core.test_invariants import GONE, ME, NOW, OTHER, ROW, acting_master
 
 AGENT_MS = 5000
@@ -140,18 +139,6 @@ def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> N
     replication.on_term_delivered(s, OTHER, Term(s.group.epoch, Version(4, 0, 9, "run-9"), "run-2", EMPTY, whole=False))
     assert s.out.hello
     assert not s.replica.open
-
-
-def test_whatever_falls_due_is_considered() -> None:
-    """Regression: when the retry times of two VMs expired in turn, the master saw no change and skipped the second retry."""
-    first, second = VmName("x"), VmName("y")
-    s = acting_master(*(replace(ROW, vm=replace(ROW.vm, name=name)) for name in (first, second))).state
-    s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
-    relocation._plan_vm_changes(s, NOW)
-    considered = s.planning.considered.inputs
-    assert s.planning.retry_at == {second: NOW + 1}
-    relocation._plan_vm_changes(s, Instant(NOW + 1))
-    assert s.planning.considered.inputs != considered
 
 
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
