@@ -10,6 +10,8 @@ where the request is carried out.
 |                         | or for a failover       | or for a proof       |                    |                   |
 | is proven off           | yes, on another node    | yes                  | refused            | yes               |
 
+A request that the table lacks is refused unless the node is a member, and the VM neither moves nor is frozen.
+
 A command that waits stays in force after its timeout, until another replaces it. A VM whose stop waits does not fail over.
 """
 
@@ -94,10 +96,8 @@ def _is_allowed_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed)
             return row.node in s.group.present and not _has_second_instance(s, row)  # it would stop only the original
         case PolicyRequest():
             return row.node in s.group.present
-        case RestartRequest() | MoveRequest():
-            return False
         case _:
-            assert_never(request)
+            return False
 
 
 def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
@@ -151,7 +151,5 @@ def _refusal_on_absent_node(s: OperatorsScope, request: VmRequest, row: Placed, 
             return None
         case MoveRequest() | RestartRequest():
             return Refusal("node-lost", why) if may_vm_be_on(s, row) else None
-        case PolicyRequest():
-            return Refusal("node-lost", why)
         case _:
-            assert_never(request)
+            return Refusal("node-lost", why)
