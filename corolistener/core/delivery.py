@@ -7,10 +7,10 @@ from corolistener.core.configuration import change_requests, coordinator, shared
 from corolistener.core.disk import paths
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import proofs, vm_witness
-from corolistener.core.ledger import recovered, replication, resignation, witnesses
+from corolistener.core.ledger import forced_recovery, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import old_daemons, view_changes
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.operators import vm_requests
@@ -175,7 +175,7 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case DrillOrder() | DrillEcho():
             drill_orders.on_message_delivered(s, sender, message, now)
         case MirrorReport():
-            knowledge.on_report_delivered(s, sender, message)
+            mirror_state.on_report_delivered(s, sender, message)
         case VolumeReport():
             activation.on_report_delivered(s, sender, message)
         case _:
@@ -229,7 +229,7 @@ def _on_ledger_message(
         case OpenLedger():
             witnesses.on_open_ledger_order(s, message)
         case Recover():
-            if proven := recovered.on_recover_order(s, message):
+            if proven := forced_recovery.on_recover_order(s, message):
                 replication.open_term(s, proven)
         case _:
             assert_never(message)

@@ -15,7 +15,7 @@ from corolistener.core.hold import permit
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
-from corolistener.core.mirrors import tending
+from corolistener.core.mirrors import local_copies
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -82,7 +82,7 @@ from corolistener.core.state import State
 from corolistener.core.vms import abandonment, departure, outages, reconciler
 from corolistener.core.vms.belongings import custody
 from corolistener.core.vms.isolation import stages
-from corolistener.core.vms.watchdog import dangers, device, feeding, waiving
+from corolistener.core.vms.watchdog import device, exposure, feeding, proof_waiver
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -234,7 +234,7 @@ class Core(Questions):
             case BelongingsChanged():
                 custody.on_belongings_changed(s, event)
             case MirrorsSeen():
-                tending.on_mirrors_seen(s, event)
+                local_copies.on_mirrors_seen(s, event)
 
     def _on_stored_state_read(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
         """Handle what the daemon has found in its files."""
@@ -249,7 +249,7 @@ class Core(Questions):
         view_changes.on_ledger_recalled(s)
         service_limits.on_ledger_recalled(s)
         disarming.restore_stage_from_ledger(s)
-        waiving.restore_waiver_step(s)
+        proof_waiver.restore_waiver_step(s)
         permit.on_ledger_recalled(s)
 
     def _on_corosync_event(
@@ -394,7 +394,7 @@ class Core(Questions):
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.may_lock_disks(row.vm)},
-            guards_vms=dangers.may_lose_vms_by_timeout(s),
+            guards_vms=exposure.may_lose_vms_by_timeout(s),
             closed=closed,
             xapi_fences=s.guard.must_starve_watchdog(leased=False),
             isolated=s.isolation.active,

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
-from corolistener.core.model.closed import REMEDIES, Closed
+from corolistener.core.model.ineligibility import REMEDIES, Closed
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text

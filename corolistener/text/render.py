@@ -7,7 +7,7 @@ from typing import Any
 from corolistener.answers.changes import Changed
 from corolistener.answers.losses import Tolerance
 from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
-from corolistener.core.model import closed
+from corolistener.core.model import ineligibility
 from corolistener.wire.control.arguments import replace_control_characters
 
 WHY = {
@@ -221,7 +221,7 @@ GAP_REMEDIES = {
     "hold-ends": "repair the daemon on NODES first",
     "mirror-behind": "`corolistener mirror list` shows the state of the other copy",
 }
-CLOSED = {str(code): text for code, text in closed.WORDS.items()}
+CLOSED = {str(code): text for code, text in ineligibility.WORDS.items()}
 """The text for each reason why a node does not accept VMs."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Forecast, Vm
-from corolistener.core.model.closed import REMEDIES
+from corolistener.core.model.ineligibility import REMEDIES
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.core.placement.obstacles import Obstacle, format_refusal_tuples
 from corolistener.core.protocol import commands

@@ -193,7 +193,7 @@ mtype = {
 #define PROMOTES (ENTITLED && EXCLUSIVE && !my.primary)
 #define DISCONNECTS (ENTITLED && !EXCLUSIVE && PERMITTED && !(away == NOBODY && LINKED(my)))
 
-/* `vms/mirrored._is_mirror_usable` */
+/* `vms/mirror_access._is_mirror_usable` */
 #define READY (WRITABLE(my) && (!EXCLUDED || PEER_GOOD(my)) && EXCLUSIVE && (my.peer_disk != CONSISTENT || BUG == STARTS_EARLY))
 
 /* -- DRBD. `h` is the host that acts, and `p` is its peer. */
@@ -381,7 +381,7 @@ inline forget(h) { h.said = 0; h.said_primary = 0; h.said_attached = 0; h.said_g
 inline form_view() { forget(my); forget(its) }
 inline name(n) { sole = n; spent = 0; my.said_stand = 0; its.said_stand = 0 }
 
-/* `knowledge.is_copy_current`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
+/* `mirror_state.is_copy_current`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
  * A member's release of the VM is delivered after its earlier reports.
  */
 #define COUNTS (my.said_good && !EXCLUDED)

@@ -38,7 +38,7 @@ from corolistener.cli.checks import (
 )
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, run_with_timeout
-from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s, timeout_text, wait_for_result
+from corolistener.cli.checks.time_limits import local_timeout_s, remote_timeout_s, timeout_text, wait_for_result
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from corolistener.cli.checks import ring
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Versions

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from corolistener.answers.status import Node
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import format_loss_of

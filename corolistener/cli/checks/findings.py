@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from corolistener.answers.diagnosis import Diagnosed
-from corolistener.cli.checks.patience import timeout_text, wait_for_result
+from corolistener.cli.checks.time_limits import timeout_text, wait_for_result
 from corolistener.cli.common import modules
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document

@@ -14,7 +14,7 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.host import sleep
 from corolistener.host.mounts import tables

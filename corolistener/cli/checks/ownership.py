@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, hypervisor_kind_of

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.cli.common import tls
 from corolistener.core.model.mirrors import MIRRORS_MOST
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
-from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s, remote_timeout_s
 from corolistener.core.fencing import kinds
 from corolistener.core.model import overlap
 from corolistener.core.protocol import commands

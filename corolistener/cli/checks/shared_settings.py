@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import connect_to_read
 from corolistener.errors import CorolistenerError
 from corolistener.settings.schema import PATH

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.effects.service.lockfiles import PREFIX

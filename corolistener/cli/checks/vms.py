@@ -10,7 +10,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import auto_shutdown, fencing, gaps, hidden_setting, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.cli.common import hook_age, libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, describe_missing_libvirt, has_libvirt, hypervisor_kind_of

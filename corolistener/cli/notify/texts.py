@@ -12,8 +12,8 @@ from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.diagnosis.debounce import Key
 from corolistener.diagnosis.digest import current_problem_lines, problem_key_lines, subject_line
-from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.diagnosis.vms import unknown_vm_lines
 from corolistener.errors import CorolistenerError

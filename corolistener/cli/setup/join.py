@@ -7,7 +7,7 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import config, import_, mirroring, repeated, steps, terms

@@ -7,7 +7,7 @@ from corolistener.core.configuration.changes import InForce, Probation, Rollback
 from corolistener.core.configuration.local_file import Meaning, classify_masters_file
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
-from corolistener.core.ledger import recovered, sync
+from corolistener.core.ledger import forced_recovery, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
@@ -267,7 +267,7 @@ def _start_masters_own_change(s: ConfigurationScope, files: dict[NodeId, ConfigI
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
             _begin_transaction(s, Request(Cause.DIVERGED, BumpVersion()))
-        case Meaning.IN_FORCE if agreed.version < (least := recovered.required_config_version(s.replica.ledger)):
+        case Meaning.IN_FORCE if agreed.version < (least := forced_recovery.required_config_version(s.replica.ledger)):
             s.changes.highest_version = max(s.changes.highest_version, least - 1)
             _begin_transaction(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:

@@ -7,7 +7,7 @@ QEMU is not started while the proof is awaited, because it opens and locks the d
 written earlier, but takes less than a twentieth of the failover.
 """
 
-from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import drill_results, holds, kinds, proofs, schedule, start_grace, surviving_half, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -32,7 +32,7 @@ def reconcile_fence_agents(s: FencingScope, now: Instant) -> None:
     _drop_stale_requests(s)
     if replication.is_quorate_but_cannot_commit(s) and _is_quorum_undecided(s):
         return  # an agent's success must outlast that moment
-    if not (alone.is_leading_half(s, now) if replication.is_quorate_but_cannot_commit(s) else s.role.acting):
+    if not (surviving_half.is_leading_half(s, now) if replication.is_quorate_but_cannot_commit(s) else s.role.acting):
         s.fencing.drop_pending_retries()
     elif (sync.can_half_be_quorate(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
         return  # the master keeps its lease until the new ring has been counted, but may be the part that loses

@@ -21,7 +21,7 @@ old ledger would be a majority together with the third node.
 from collections.abc import Collection
 
 from corolistener.core.disk import arbiter
-from corolistener.core.ledger import adopted, state_disk, sync
+from corolistener.core.ledger import adoption_marks, state_disk, sync
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.ledger.witnesses import Enough
 from corolistener.core.model.rows import Rows
@@ -81,7 +81,7 @@ def may_announce(s: LedgerScope) -> bool:
 def _has_stored_withdrawal(s: LedgerScope) -> bool:
     """Return whether this node has stored every term that its abstention can have caused."""
     silent = not s.group.peers[s.me].abstains and s.group.sent is None and not s.out.hello
-    return silent and s.replica.committed >= 0 and adopted.has_stored_term(s, s.me)
+    return silent and s.replica.committed >= 0 and adoption_marks.has_stored_term(s, s.me)
 
 
 def _others_with_working_disks(s: LedgerScope) -> set[NodeId]:

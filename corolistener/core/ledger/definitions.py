@@ -2,7 +2,7 @@
 
 The ledger identifies a definition by its SHA-256. A node that finds a new definition stores it and sends it to all members. The
 node's VM report refers to the definition only after that message was delivered. Every node writes a definition to disk before
-the ledger row that refers to it (core/ledger/writing), so a node with the row also has the definition. A node that was away
+the ledger row that refers to it (core/ledger/persistence), so a node with the row also has the definition. A node that was away
 requests the missing definitions from the present members.
 
 A node that has joined too late for a new definition waits for it before it acknowledges the row. Otherwise the row could be

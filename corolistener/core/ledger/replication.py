@@ -17,7 +17,7 @@ would need tombstones, and a failure could separate a placement from its proof.
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import abstention, recovered, sync, wishes, witnesses, writing
+from corolistener.core.ledger import abstention, forced_recovery, persistence, sync, wishes, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -79,7 +79,7 @@ def intersects_every_quorum(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def is_quorate_but_cannot_commit(s: LedgerScope) -> bool:
-    """Return True if the members have a quorum, but are too few to commit (core/fencing/alone). A term may still be open."""
+    """Return True if the members have a quorum, but are too few to commit. A term may still be open."""
     if not sync.can_half_be_quorate(s) or not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return False
     return not can_commit(s, {*s.group.present, *s.group.pending})
@@ -177,10 +177,10 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
         return
-    order = recovered.pop_order_for_term(s, message)
+    order = forced_recovery.pop_order_for_term(s, message)
     if replica.open:  # the missing nodes have left the view, but not the ring
         replica.close()
-    base, seq = message.base, recovered.next_term_seq(s, message.base, order)
+    base, seq = message.base, forced_recovery.next_term_seq(s, message.base, order)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:
         replica.apply_rows(message.rows, whole=True)
@@ -190,7 +190,7 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         known=_new_node_announcements(s),
         proven=message.proven,
         voided=present,
-        extras=recovered.log_and_build_sync_rows(s, message, order),
+        extras=forced_recovery.log_and_build_sync_rows(s, message, order),
     )
     replica.apply_rows(_with_cluster_owner(s, rows, message.opener))
     replica.apply_rows(abstention.take_out_of_sync(s, message.abstaining))
@@ -302,7 +302,7 @@ def maintain_replica(s: LedgerScope, now: Instant) -> None:
     abstention.update_abstention(s, can_commit, intersects_every_quorum, now)
     _open_term_if_due(s, now)
     _exchange_definitions(s, now)
-    writing.start_write_if_due(s, now)
+    persistence.start_write_if_due(s, now)
 
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
@@ -339,7 +339,7 @@ def _open_term_if_due(s: LedgerScope, now: Instant) -> None:
         return
     if (
         not s.quorate
-        or not (s.lease.is_valid(now) or recovered.has_survivor_missed_recovery(s))
+        or not (s.lease.is_valid(now) or forced_recovery.has_survivor_missed_recovery(s))
         or is_quorate_but_cannot_commit(s)
     ):
         return

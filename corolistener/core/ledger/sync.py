@@ -5,8 +5,8 @@ held, and only if it is *current*: it knows that the other half has not gone on 
 
 While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
 if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them
-(core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync. The same holds
-for a quorum (`refresh_out_of_sync_nodes`).
+(core/fencing/surviving_half). From then on, a commit needs a majority without those nodes, or all nodes that are in sync. The
+same holds for a quorum (`refresh_out_of_sync_nodes`).
 
 A node that is back is first *returning*: a commit then needs a quorum both with and without it. After that commit, no disk
 says any more that the others are alone, and the master records the node as in sync.
@@ -44,7 +44,7 @@ KIND = "sync"
 OUT, RETURNING = '"out"', '"returning"'
 """The texts of a node's row. A node that is in sync has the row `_in_sync_text`, or no row."""
 NAMED = "recovered"
-"""The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/recovered)."""
+"""The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/forced_recovery)."""
 DEFERS = "defers"
 """The kind of a third row: the node takes nothing while it is not `is_ledger_current`, even with the quorum device's vote.
 
@@ -146,7 +146,7 @@ def may_be_stale(s: LedgerScope) -> bool:
 
 
 def update_unproven_flag(s: LedgerScope, now: Instant) -> None:
-    """Keep `Replica.unproven`. Another half waits at least a margin longer than this node (core/fencing/alone)."""
+    """Keep `Replica.unproven`. Another half waits at least a margin longer than this node (core/fencing/surviving_half)."""
     replica = s.replica
     if replica.lapsed_at is not None:
         announced, known = admission.own_announcement(s), replica.ledger.known.get(s.me)

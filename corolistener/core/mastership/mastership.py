@@ -1,7 +1,7 @@
 """Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
-from corolistener.core.fencing import agents, alone, eviction, proofs
-from corolistener.core.ledger import adopted, replication, resignation, sync
+from corolistener.core.fencing import agents, eviction, proofs, surviving_half
+from corolistener.core.ledger import adoption_marks, replication, resignation, sync
 from corolistener.core.mastership import (
     address,
     database,
@@ -31,8 +31,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import departure, image_locks, mirrored, unlisted
-from corolistener.core.vms.watchdog import closing, dangers, device
+from corolistener.core.vms import departure, image_locks, lease_exemption, mirror_access
+from corolistener.core.vms.watchdog import closing, device, exposure
 from corolistener.ids import Instant, NodeId, Ticket
 
 FAREWELL_MS = 2000
@@ -166,7 +166,7 @@ def may_act_as_master(s: MastershipScope, now: Instant) -> bool:
         and s.quorum.quorate
         and s.lease.is_valid(now)
         and keeper.allows_acting(s)
-        and (s.holders.sole or not alone.is_half_possibly_stale(s))
+        and (s.holders.sole or not surviving_half.is_half_possibly_stale(s))
         and (
             s.role.acting
             or (s.matched and s.group.settled and s.quorum.is_reached_by(s.group.present) and not may_reachable_node_serve(s))
@@ -334,16 +334,16 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
 
 def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     """Return whether the instances allow a farewell. They may run if this node has stood down: its farewell is no proof."""
-    if mirrored.delays_farewell(s, now):
+    if mirror_access.delays_farewell(s, now):
         return False
     if s.arming.spares:
         return s.group.has_view
     still = (
-        dangers.is_no_vm_running(s) or dangers.are_all_suspended_or_exempt(s, now)
+        exposure.is_no_vm_running(s) or exposure.are_all_suspended_or_exempt(s, now)
     ) and not image_locks.has_locks_to_release(s)
     return (
         still
-        and (departure.has_reported_vms_at_rest(s) or not unlisted.are_new_vms_reported(s))
+        and (departure.has_reported_vms_at_rest(s) or not lease_exemption.are_new_vms_reported(s))
         and not departure.awaits_adoption(s, now)
     )
 
@@ -386,7 +386,7 @@ def _may_be_readmitted(s: MastershipScope, node: NodeId) -> bool:
     A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
     """
     if agents.is_agent_running(s, node) or (
-        node in sync.nodes_named_in_recovery(s.replica.ledger) and not adopted.has_stored_term(s, node)
+        node in sync.nodes_named_in_recovery(s.replica.ledger) and not adoption_marks.has_stored_term(s, node)
     ):
         return False
     if not s.group.peers[node].inventory.instances:

@@ -10,7 +10,7 @@ from corolistener.core.membership.processes import Processes
 from corolistener.core.membership.standing import Standing
 from corolistener.core.model.arming import Arming
 from corolistener.core.model.config import Config, NodeEntry
-from corolistener.core.model.hold.own import OwnHold
+from corolistener.core.model.hold.local_hold import OwnHold
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import sort_by_priority
 from corolistener.core.model.quorum import Quorum

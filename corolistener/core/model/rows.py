@@ -30,7 +30,7 @@ class Version:
     """A position in the history of the ledger.
 
     - `seq`: the sequence number of the ring, plus RINGS times the number of the last recovery. So every comparison of versions,
-      even by an older daemon, prefers the history of the later recovery (core/ledger/recovered).
+      even by an older daemon, prefers the history of the later recovery (core/ledger/forced_recovery).
     - `term`: the number of the term within that ring.
     - `opener`: the incarnation of the daemon that opened the term. It distinguishes terms that were opened with the same number
       in different partitions.
@@ -87,7 +87,7 @@ class RowLater:
     """The type of `Placed.later`. Set fields with `later.with_fields`, not with `replace`.
 
     - `wish`: what an operator wants of the VM (core/ledger/wishes).
-    - `adopted`: the ledger version to which the row was added, until the VM's node has stored that (core/ledger/adopted).
+    - `adopted`: the ledger version to which the row was added, until its node has stored that (core/ledger/adoption_marks).
     - `series`: a name for the ledger version that got the VM's first copy (core/ledger/copies).
     - `cancelled_by`: the operator who has cancelled the move.
     - `abandoned`: the move whose target must destroy what has arrived.

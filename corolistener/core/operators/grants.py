@@ -6,8 +6,8 @@ The master sends its grant before the change. If it failed in between, an earlie
 from corolistener.core.ledger import replication
 from corolistener.core.model.rows import is_same_term
 from corolistener.core.operators import vm_decisions
-from corolistener.core.operators.following import UNSTORED
 from corolistener.core.operators.pending import Unconfirmed
+from corolistener.core.operators.request_progress import UNSTORED
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from corolistener.core.fencing import proofs
 from corolistener.core.fencing.kinds import ByOperator
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.hold_status import held_nodes
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import cluster_identity, presence
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage
 from corolistener.core.model.rows import RECOVERY_MOST, Version
 from corolistener.core.operators.scope import OperatorsScope
@@ -137,13 +137,13 @@ def _waiting_mirrors(s: OperatorsScope, nodes: Collection[NodeId]) -> list[tuple
         if row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
             continue
         for gone in set(row.hosts).intersection(nodes):
-            if row.peer_of(gone) in s.group.peers and not knowledge.is_copy_current(s, row, row.peer_of(gone)):
+            if row.peer_of(gone) in s.group.peers and not mirror_state.is_copy_current(s, row, row.peer_of(gone)):
                 found.append((row, gone))
     return found
 
 
 def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
-    state = knowledge.copy_state(s, row, node)
+    state = mirror_state.copy_state(s, row, node)
     return state.disk in WHOLE and not state.failing and not row.excludes_copy_on(node)
 
 
@@ -152,7 +152,7 @@ def _advice_for_waiting_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> 
     survivor = row.peer_of(gone)
     copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
     back = f"bring {presence.node_name(s, gone)} back"
-    report = knowledge.copy_report(s, row, survivor)
+    report = mirror_state.copy_report(s, row, survivor)
     if report is None or (report.state.serial and report.state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None):
         return f"{copy} is not attached yet: try again in a moment; if that lasts, run `corolistener check` there"
     if report.state.disk is Disk.INCONSISTENT:

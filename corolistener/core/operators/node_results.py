@@ -5,9 +5,10 @@ from typing import assert_never
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model.rows import Placed
-from corolistener.core.operators.following import (
+from corolistener.core.operators.pending import Followed
+from corolistener.core.operators.request_progress import (
     NAMED_MOST,
     UNSTORED,
     Done,
@@ -17,7 +18,6 @@ from corolistener.core.operators.following import (
     why_change_is_missing,
     why_move_hangs,
 )
-from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.requests import (
@@ -95,10 +95,10 @@ def _track_drain_result(s: OperatorsScope, each: Followed, node: NodeId) -> Resu
     for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
         track_moves_and_failures(s, each, ledger.placements[name], node)
     left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
-    if dependence.resyncs_awaited_by_drain(s, node):
+    if dependencies.resyncs_awaited_by_drain(s, node):
         return None
     if not left:
-        danger = dependence.why_host_must_stay_on(s, node)
+        danger = dependencies.why_host_must_stay_on(s, node)
         return f"no VM runs on {presence.node_name(s, node)}, but {danger}" if danger else Done(node)
     if any(row.to and not row.frozen and not why_move_hangs(s, row) for row in left):
         return None

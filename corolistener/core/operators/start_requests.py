@@ -6,13 +6,13 @@ from corolistener.core.fencing.holds import has_undefined_disks
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import needs
 from corolistener.core.model.migration import outside
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Goal
-from corolistener.core.operators import ways
+from corolistener.core.operators import remedies
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -23,7 +23,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
     StartRequest,
 )
-from corolistener.core.recovery import adoption, homes
+from corolistener.core.recovery import adoption, home_marks
 from corolistener.ids import NodeId, VmName
 
 
@@ -34,13 +34,13 @@ def decide_start(s: OperatorsScope, before: Placed, request: StartRequest, admis
     admission.warning = (
         _ineffective_force_warning(s, before, request) or _blank_state_warning(s, before, request) or admission.warning
     )
-    if request.force and (mirror := dependence.find_unserved_mirror(s, row.vm)):
+    if request.force and (mirror := dependencies.find_unserved_mirror(s, row.vm)):
         admission.add_warning(
             f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps"
         )
     _log_new_placement(s, before, row)
     if row.node != before.node:
-        return homes.with_operator_hold(s, wishes.without_wish(row))
+        return home_marks.with_operator_hold(s, wishes.without_wish(row))
     return wishes.with_wish(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.without_wish(row)
 
 
@@ -51,7 +51,7 @@ def decide_return_to_cluster(s: OperatorsScope, before: Placed, to: NodeId, admi
     row = _row_after_start(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
     admission.check_start(before, row)
     s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
-    return homes.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
+    return home_marks.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
 
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
@@ -138,7 +138,7 @@ def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
         raise _refusal_of_running_vm(s, row, node)
     if why := inputs.why_vm_does_not_fit(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     return replace(anew, node=node)
 
 
@@ -146,7 +146,7 @@ def _refusal_of_running_vm(s: OperatorsScope, row: Placed, node: NodeId) -> Refu
     """Return why a VM that has an instance is not started on another node. A move is advised only if the VM fits there."""
     where = f"{row.vm.name} is on {presence.node_name(s, row.node)}"
     if why := inputs.why_vm_does_not_fit(s, needs.for_live_migration(row.vm), node):
-        return Refusal("runs", f"{where}, and does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        return Refusal("runs", f"{where}, and does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     migrate = commands.vm_command(f"migrate --to {presence.command_argument(s, node)}", row.vm.name)
     return Refusal("runs", f"{where}: `{migrate}` or `relocate` moves it")
 
@@ -177,7 +177,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
             raise Refusal("runs", f"{name} is on {presence.node_name(s, other)} as well: destroy that instance first")
     if why := inputs.why_vm_does_not_fit(s, anew.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     return replace(anew, node=node, frozen="")
 
 

@@ -11,7 +11,7 @@ from corolistener.core.operators import move_requests, start_requests, stop_requ
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal, Unconfirmed
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import closed, storage
+from corolistener.core.placement import eligibility, storage
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
@@ -113,7 +113,7 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
     instance = member_reports.instance_report(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise start_requests.unmanaged_vm_refusal(s, name, row.node, instance)
-    if live and not storage.hangs_for_vm(s, row) and (silent := closed.describe_silent_libvirt(s, row.node)):
+    if live and not storage.hangs_for_vm(s, row) and (silent := eligibility.describe_silent_libvirt(s, row.node)):
         raise Refusal("immovable", f"{name} cannot be migrated: {silent}")  # a relocation needs that libvirt too
     if live and (why := voluntary.why_not_migratable(s, row, ordered=True)):
         mend = commands.vm_command("relocate", name)

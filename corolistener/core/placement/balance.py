@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from corolistener.core.model import preferences
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import mending, scoring
+from corolistener.core.placement import rule_repair, scoring
 from corolistener.core.placement.board import FAILBACK, HOME, MEMORY, ROOM, Board, GroupMove, Resident
 from corolistener.ids import NodeId
 
@@ -60,7 +60,7 @@ def plan_move_chains(nodes: Iterable[Capacity], residents: Iterable[Resident], g
 def _make_moves_for_goals(board: Board, goals: Goals) -> Iterator[None]:
     """Make moves on the board, and yield whenever there are new ones."""
     if goals.rules:
-        mending.mend_broken_rules(board, goals.work)
+        rule_repair.mend_broken_rules(board, goals.work)
         yield
     yield from _move_to_wanted_nodes(board, board.work + goals.work + 5 * len(board.where))
     if goals.threshold_percent is not None:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from corolistener.core.fencing import holds
-from corolistener.core.ledger import adopted, member_reports, wishes
+from corolistener.core.ledger import adoption_marks, member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin
@@ -220,7 +220,7 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
     s, name = draft.s, report.vm.name
     if row is None and (other := draft.row_by_name(name)) is not None:
         _resolve_name_conflict(draft, node, report, other)
-    elif row is None and adopted.may_keep_removed_row(s, node, name):
+    elif row is None and adoption_marks.may_keep_removed_row(s, node, name):
         return  # the VM began after the removal, so its node has seen no conflict
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
@@ -228,7 +228,7 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
         twice = f"runs on {presence.format_node_names(s, nodes)}" if len(nodes) > 1 else ""
         s.out.log(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
-        draft.put_row(replace(row, frozen=twice) if row is not None else adopted.with_adoption_mark(s, new))
+        draft.put_row(replace(row, frozen=twice) if row is not None else adoption_marks.with_adoption_mark(s, new))
 
 
 def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
@@ -268,7 +268,7 @@ def _row_updated_from_report(
         return replace(row, on=True, frozen=f"was started by hand on {node_display_name(nodes, node)}")
     if node not in row.holders:
         return row
-    row = adopted.without_adoption_mark(row) if report.generation else row
+    row = adoption_marks.without_adoption_mark(row) if report.generation else row
     on, vm = row.on or begins, row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
@@ -317,12 +317,12 @@ def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
 
 
 def _clear_stored_adoption_marks(draft: Draft, node: NodeId) -> None:
-    """Remove the marks of adoptions from earlier terms, once their node has stored the current term (core/ledger/adopted)."""
-    if not adopted.has_stored_term(draft.s, node):
+    """Remove the marks of adoptions from earlier terms, once their node has stored the current term."""
+    if not adoption_marks.has_stored_term(draft.s, node):
         return
-    for marked in adopted.rows_marked_in_earlier_terms(draft.s, node):
+    for marked in adoption_marks.rows_marked_in_earlier_terms(draft.s, node):
         if (row := draft.row_by_name(marked.vm.name)) is not None:
-            draft.put_row(adopted.without_adoption_mark(row))
+            draft.put_row(adoption_marks.without_adoption_mark(row))
 
 
 def _thaw_resolved_vms(draft: Draft) -> None:

@@ -27,7 +27,7 @@ tests/models/disarm.pml checks these steps exhaustively.
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.ledger import adopted, replication
+from corolistener.core.ledger import adoption_marks, replication
 from corolistener.core.membership import admission
 from corolistener.core.model import arming
 from corolistener.core.model.arming import ArmingStage, Notice
@@ -124,7 +124,7 @@ def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     down = arming.has_stood_down(row, s.replica.ledger.panic)
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
-            return not (down and adopted.has_stored_term(s, node))
+            return not (down and adoption_marks.has_stored_term(s, node))
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             notice = arming.notice_of(row)
             fed_by_keeper = notice is not None and notice.step == arming.FED

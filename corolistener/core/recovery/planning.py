@@ -17,7 +17,7 @@ the end of some jobs, so a node checks for that once a second."""
 
 @dataclass(slots=True)
 class Pacing:
-    """When voluntary moves may begin (core/recovery/calm, voluntary). A new master begins with a full hold-off.
+    """When voluntary moves may begin (core/recovery/hold_off, voluntary). A new master begins with a full hold-off.
 
     - `members`, `calm_since`: the members with their health, and when these last changed.
     - `waived`: True if an operator has asked for moves since then. No hold-off applies to these.

@@ -22,15 +22,15 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
 from corolistener.core.recovery import (
     adoption,
-    calm,
     disarming,
     drift,
-    failing,
     fulfilment,
-    homes,
+    hold_off,
+    home_marks,
     migration,
     retirement,
-    stranded,
+    start_failures,
+    storage_failover,
     voluntary,
 )
 from corolistener.core.recovery.scope import RecoveryScope
@@ -40,7 +40,7 @@ from corolistener.ids import Instant, NodeId, VmName
 def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: voluntary.Keeps) -> None:
     """Propose the next change of the ledger, if this node is master. `asked` returns the next operator-requested change."""
     halted = s.replica.ledger.panic is not None
-    calm.restart_hold_off_on_change(s, halted, now)
+    hold_off.restart_hold_off_on_change(s, halted, now)
     if not replication.may_propose(s):
         return
     rows = (
@@ -75,8 +75,8 @@ def _move_most_urgent_vms(s: RecoveryScope, lost: set[NodeId], now: Instant) -> 
     """Return the rows of the most urgent VMs that must leave their nodes."""
     return (
         _relocate_lost_vms(s, lost)
-        or stranded.begin_next_moves(s, now)
-        or failing.relocate_failing_vm(s, now)
+        or storage_failover.begin_next_moves(s, now)
+        or start_failures.relocate_failing_vm(s, now)
         or migration.begin_next_drain_moves(s, now)
     )
 
@@ -103,7 +103,7 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]
-        anew = replace(homes.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
+        anew = replace(home_marks.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
         s.out.told.pop(f"vm-{placement.vm.name}", None)
         choices.log_chosen_node(s.out, placement, "node-lost")

@@ -1,7 +1,8 @@
 """Live moves that nothing forces: failback, the return after a maintenance, the mending of rules, and balancing.
 
 core/placement/balance plans them, for an operator or automatically. The plan goes into the ledger as the agenda. The master
-begins one move at a time, and only if the gate is open (core/recovery/calm) and the move is still possible (safety rule 37).
+begins one move at a time, and only if the gate is open (core/recovery/hold_off) and the move is still possible (safety rule
+37).
 
 An automatic move that has failed is tried again after 2 and after 4 hold-offs, and then left to the operator.
 """
@@ -20,7 +21,7 @@ from corolistener.core.placement.board import GroupMove, Resident
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import PolicyRequest
-from corolistener.core.recovery import calm, homes, migration
+from corolistener.core.recovery import hold_off, home_marks, migration
 from corolistener.core.recovery.agenda import Agenda, agenda_of
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, VmName
@@ -46,7 +47,7 @@ def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
         names, pacing.released = pacing.released, set()
         if rows := reset_failures_and_holds(s, names):
             return Rows(placed=rows)
-    if not _are_voluntary_moves_in_use(s) or now < max(calm.hold_off_ends_at(s), pacing.look_at):
+    if not _are_voluntary_moves_in_use(s) or now < max(hold_off.hold_off_ends_at(s), pacing.look_at):
         return EMPTY
     pacing.back_off, pacing.rests = (
         {vm: at for vm, at in each.items() if now < at} for each in (pacing.back_off, pacing.rests)
@@ -66,16 +67,16 @@ def recheck_times(s: RecoveryScope) -> list[Instant]:
     """Return when the master must look for voluntary moves again."""
     pacing = s.planning.pacing
     return (
-        [calm.hold_off_ends_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()]
+        [hold_off.hold_off_ends_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()]
         if _are_voluntary_moves_in_use(s)
         else []
     )
 
 
 def _plan_or_begin_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
-    if outdated := homes.rows_clearing_stale_homes(s):
+    if outdated := home_marks.rows_clearing_stale_homes(s):
         return Rows(placed=outdated)
-    if not (agenda.moves or _may_find_moves(s)) or calm.why_not_calm(s):
+    if not (agenda.moves or _may_find_moves(s)) or hold_off.why_not_calm(s):
         return EMPTY
     if agenda.moves:
         return _begin_first_move(s, agenda, keeps, now)
@@ -181,7 +182,7 @@ def _begin_first_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Insta
     for row in rows:
         to = choices.log_chosen_node(s.out, Placement(row.vm, first.to), first.cause)
         moved = replace(migration.begin_move(s, row, to, live=True), tried=row.tried)
-        moving.append(homes.with_marks(moved, row.later.marks))
+        moving.append(home_marks.with_marks(moved, row.later.marks))
     return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).to_row(),))
 
 
@@ -210,7 +211,7 @@ def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
         elif row.node == source:
             marks = marks._replace(failures=min(marks.failures + (not agenda.by), FAILURES_MOST))
             pacing.back_off[name] = Instant(now + (hold_off_ms << marks.failures))
-        if (new := homes.with_marks(row, marks)) is not row:
+        if (new := home_marks.with_marks(row, marks)) is not row:
             changed.append(new)
     return Rows(placed=tuple(changed), extras=(agenda._replace(moves=agenda.moves[1:], begun=False).to_row(),))
 
@@ -230,7 +231,7 @@ def row_after_cancel(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM whose migration an operator cancels. If the move was automatic, it is not tried again."""
     agenda = agenda_of(s.replica.ledger)
     automatic = agenda.begun and not agenda.by and row.vm.name in dict(agenda.moves[0].vms)
-    return homes.with_marks(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
+    return home_marks.with_marks(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
 
 
 def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False) -> tuple[Placed, ...]:
@@ -240,7 +241,7 @@ def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_hel
         s.planning.pacing.back_off.pop(name, None)
         if (row := s.replica.ledger.placements.get(name)) is not None:
             marks = row.later.marks
-            if (new := homes.with_marks(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
+            if (new := home_marks.with_marks(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
                 found.append(new)
     return tuple(found)
 

@@ -12,13 +12,13 @@ from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs, side, side_text
-from corolistener.core.hold.shown import holds_endangered_by_loss
+from corolistener.core.hold.hold_status import holds_endangered_by_loss
 from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
 from corolistener.core.membership import uplink, verdict
 from corolistener.core.membership.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
-from corolistener.core.mirrors import dependence, knowledge
+from corolistener.core.mirrors import dependencies, mirror_state
 from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.vm import Vm
@@ -214,11 +214,11 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return a gap if a VM would be left without a current copy of a mirror, wherever that VM runs."""
     needed = set[NodeId]()
     awaited = set[NodeId]()
-    for row, _ in dependence.mirrors_in_use(s):
+    for row, _ in dependencies.mirrors_in_use(s):
         rest = set(row.hosts) - lost
-        if lost.isdisjoint(row.hosts) or any(knowledge.is_copy_current(s, row, node) for node in rest):
+        if lost.isdisjoint(row.hosts) or any(mirror_state.is_copy_current(s, row, node) for node in rest):
             continue
-        if any(dependence.may_count_after_report(s, row, node) for node in rest):
+        if any(dependencies.may_count_after_report(s, row, node) for node in rest):
             awaited |= rest
         else:
             needed.update(node for node in row.hosts if node in lost and not row.excludes_copy_on(node))
@@ -269,7 +269,7 @@ def verdict_after_loss(s: StatusScope, lost: frozenset[NodeId], any_time: bool) 
     """Return the verdict that the other members would have after the loss of these nodes."""
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
-    commits = bool(awaited or dependence.vms_stalled_by_loss(s, lost))
+    commits = bool(awaited or dependencies.vms_stalled_by_loss(s, lost))
     half = commits and not replication.can_commit(s, rest)
     if half:
         awaited = {*lost, *sync.absent_in_sync_nodes(s)}

@@ -13,7 +13,7 @@ from corolistener.core.fencing import (
     start_grace,
     vm_witness,
 )
-from corolistener.core.hold import shown
+from corolistener.core.hold import hold_status
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, old_daemons, waiver
@@ -96,7 +96,7 @@ def build_status(s: StatusScope, now: Instant) -> Status:
         status["mirrors"] = describe_mirrors(s)
     if groups := describe_groups(s):
         status["mirror_groups"] = groups
-    shown.add_holds_to_status(s, status, now)
+    hold_status.add_holds_to_status(s, status, now)
     describe_isolation(s, status, now)
     return status
 

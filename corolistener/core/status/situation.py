@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.hold_status import held_nodes
 from corolistener.core.mastership import database_hosts, health
 from corolistener.core.mastership.duties import DutyName
 from corolistener.core.model.health import Condition, DutyHealth

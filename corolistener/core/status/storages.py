@@ -2,7 +2,7 @@
 
 from corolistener.answers.status import FailedDevice, FailedStorage
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.reports import Trouble
 from corolistener.core.model.rows import Placed
@@ -55,7 +55,7 @@ def describe_storage_problem(s: StatusScope, row: Placed) -> str:
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
         return what
-    if mirror := dependence.find_unserved_mirror(s, row.vm, {row.node}):
+    if mirror := dependencies.find_unserved_mirror(s, row.vm, {row.node}):
         return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
     if not all(storage.other_nodes_reaching(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"

@@ -4,10 +4,10 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
-from corolistener.core.hold.shown import has_keeper_seen_vm_stop, held_nodes
+from corolistener.core.hold.hold_status import has_keeper_seen_vm_stop, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import arming
 from corolistener.core.model.migration import outside
 from corolistener.core.model.mirrors import non_mirror_storages
@@ -273,7 +273,7 @@ def _why_not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> t
     """Like `why_down`, for the VM of a lost node."""
     if any(s.replica.ledger.proof_about(node) is None for node in row.holders):
         return "no-proof", ()
-    if dependence.find_unserved_mirror(s, row.vm):
+    if dependencies.find_unserved_mirror(s, row.vm):
         return "mirror", ()
     if members.refused is None:
         members.refused = _lost_vms_without_room(s)
@@ -286,7 +286,7 @@ def _why_not_started(s: StatusScope, row: Placed, members: MemberReports) -> str
     if not s.quorate:
         return "no-quorum"
     if _has_lost_storage(s, row):
-        return "mirror" if dependence.find_unserved_mirror(s, row.vm) else "storage"
+        return "mirror" if dependencies.find_unserved_mirror(s, row.vm) else "storage"
     return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _has_node_given_up(row, members) else ""
 
 

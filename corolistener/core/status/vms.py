@@ -9,23 +9,23 @@ from itertools import starmap
 from corolistener.answers import vms as answers
 from corolistener.answers.vms import Instance, Notable, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
-from corolistener.core.hold.shown import has_keeper_seen_vm_stop
+from corolistener.core.hold.hold_status import has_keeper_seen_vm_stop
 from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence, knowledge
+from corolistener.core.mirrors import dependencies, mirror_state
 from corolistener.core.model import addresses, boot_wait
 from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.operators import ways
-from corolistener.core.placement import closed, holds, networks
+from corolistener.core.operators import remedies
+from corolistener.core.placement import eligibility, holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages, unprotected
 from corolistener.core.status.candidates import candidate_nodes_for
-from corolistener.core.status.carriers import describe_vm_hosts
+from corolistener.core.status.hypervisors import describe_vm_hosts
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vm_states import (
     IN_DOUBT,
@@ -40,7 +40,7 @@ from corolistener.core.status.vm_states import (
     vm_state_of,
     why_down,
 )
-from corolistener.core.vms import activation, mirrored
+from corolistener.core.vms import activation, mirror_access
 from corolistener.ids import NodeId, VmName
 
 NOTABLE_MOST = 3
@@ -226,7 +226,7 @@ def _advice_for_vm(s: StatusScope, row: Placed, why: str, state: str) -> str:
         return "; ".join(filter(None, (_why_in_doubt(s, row), _advice_about_tied_data(s, row, why))))
     advice = _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
     if not advice and why == "no-room":
-        return ways.advice_to_end_maintenance(s, row.node)
+        return remedies.advice_to_end_maintenance(s, row.node)
     return advice
 
 
@@ -236,7 +236,7 @@ def _why_in_doubt(s: StatusScope, row: Placed) -> str:
         name = presence.node_name(s, node)
         if node in s.group.present and not s.group.peers[node].hypervisor:
             return f"the settings of {name} name no hypervisor"
-        if silent := closed.describe_silent_libvirt(s, node):
+        if silent := eligibility.describe_silent_libvirt(s, node):
             return silent
         if not s.quorate and node not in s.group.present:
             return f"this node has no quorum, and does not reach the daemon of {name}"
@@ -252,8 +252,8 @@ def _advice_about_tied_data(s: StatusScope, row: Placed, why: str) -> str:
 
 def _why_start_is_blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
-    if state == "starting" and (why := mirrored.why_stalled(s, row)):
-        awaited = any(dependence.may_count_after_report(s, each, row.node) for each in knowledge.mirrors_of_vm(s, row.vm))
+    if state == "starting" and (why := mirror_access.why_stalled(s, row)):
+        awaited = any(dependencies.may_count_after_report(s, each, row.node) for each in mirror_state.mirrors_of_vm(s, row.vm))
         return "" if awaited else f"it waits: {why}"
     return next((f"it waits: {each.why}" for each in activation.blocking_nodes(s, row)), "") if state == "starting" else ""
 

@@ -20,7 +20,7 @@ from corolistener.core.protocol.actions import (
     SaveCopy,
     SetVolumes,
 )
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.core.protocol.messages import VolumeReport
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, NodeId, Ticket, VmName

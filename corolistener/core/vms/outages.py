@@ -17,7 +17,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import storage
 from corolistener.core.protocol.events import StoragesChanged
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import mirrored
+from corolistener.core.vms import mirror_access
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
@@ -40,7 +40,7 @@ def on_storages_changed(s: VmsScope, event: StoragesChanged) -> None:
 
 def detected_failures(s: VmsScope) -> tuple[StorageFailure, ...]:
     """Return the failures that the tests have found, and those of mirrors."""
-    return (*s.storages.tested, *mirrored.storage_failures(s))
+    return (*s.storages.tested, *mirror_access.storage_failures(s))
 
 
 def _all_local_failures(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:

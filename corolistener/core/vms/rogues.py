@@ -25,7 +25,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Listed, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import brought, pauses
+from corolistener.core.vms import immigration, pauses
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
@@ -48,7 +48,7 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
             _untrack_replaced_vm(s, name, instance)
         row = s.replica.ledger.row_of(instance.vm)
         instance.fresh = fresh_memory_generation(s, instance, row)
-        brought.detect_migration_from_outside(s, instance, row)
+        immigration.detect_migration_from_outside(s, instance, row)
         if sure and is_unclaimed_by_cluster(s, instance, row) and replication.is_committed(s, name, upto):
             pauses.attribute_unclaimed_pause(instance)
 

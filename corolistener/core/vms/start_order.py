@@ -9,7 +9,7 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation, boots, mirrored, outages
+from corolistener.core.vms import activation, boots, mirror_access, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -54,7 +54,7 @@ def _may_start_out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
     return bool(
-        instance.failures.attempts or instance.failures.crashes or mirrored.why_stalled(s, row)
+        instance.failures.attempts or instance.failures.crashes or mirror_access.why_stalled(s, row)
     ) or activation.is_start_stalled(s, row)
 
 
@@ -66,7 +66,7 @@ def _without_stalled_vms(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmNam
     )
     names = [name for name in names if name not in stranded] if stranded else names
     if s.mirrors.rows:
-        names = [name for name in names if not mirrored.why_stalled(s, rows[name])]
+        names = [name for name in names if not mirror_access.why_stalled(s, rows[name])]
     return [name for name in names if not activation.is_start_stalled(s, rows[name])] if s.config.vms.activation else names
 
 

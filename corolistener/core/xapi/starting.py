@@ -17,7 +17,7 @@ A host that joins loses its exclusion.
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter
 from corolistener.core.model.xapi import ENGAGED, JOINED, ExitCode, HostStage, Pool, PoolState
-from corolistener.core.vms.watchdog import retiming
+from corolistener.core.vms.watchdog import timeout_changes
 from corolistener.core.xapi import guard, rows, state_file
 from corolistener.core.xapi.scope import XapiScope
 from corolistener.ids import Instant
@@ -82,7 +82,7 @@ def check_online(s: XapiScope, now: Instant) -> bool:
     ties = tie_break.is_arbiter_wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.why_not_ready_for_split(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    armed = stack.own.bound and guard.is_binding_settled(s) and not retiming.needs_new_timeout(s)
+    armed = stack.own.bound and guard.is_binding_settled(s) and not timeout_changes.needs_new_timeout(s)
     return stack.file.written and armed and s.lease.is_valid(now) and is_shown_by_all_as(s, True)
 
 

@@ -1,4 +1,4 @@
-"""Connects the decisions about notifications (history/alerts, diagnosis/lasting, history/outbox) to corosync and processes.
+"""Connects the decisions about notifications (history/alerts, diagnosis/debounce, history/outbox) to corosync and processes.
 
 Each attempt is a process of its own, `corolistener notify deliver`. It has ordinary priority, and reads its job and the
 receiver's secrets from standard input.
@@ -17,8 +17,8 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.programs.own_diagnosis import OwnDiagnosis
 from corolistener.daemon.ring.side_group import SideGroup
+from corolistener.diagnosis.debounce import Lasting, poll_interval_ms
 from corolistener.diagnosis.digest import with_fallback_text
-from corolistener.diagnosis.lasting import Lasting, poll_interval_ms
 from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts

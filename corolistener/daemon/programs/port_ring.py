@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from corolistener.core.status.outlook import Outlook
+from corolistener.core.status.public_state import Outlook
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.time_slices import Turns

@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from corolistener.core.status.outlook import Outlook
+from corolistener.core.status.public_state import Outlook
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now

@@ -19,7 +19,7 @@ import msgspec
 from corolistener.core.model import mirrors
 from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, PingHost, ReportRestart
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.effects.isolation import ability, block, freezer, life_signs, reconnection
 from corolistener.effects.isolation.ability import CALL_S, Ability
 from corolistener.errors import EffectError

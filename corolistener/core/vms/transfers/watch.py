@@ -20,7 +20,7 @@ from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import departure, emigration, mirrored, user_moves
+from corolistener.core.vms import departure, emigration, mirror_access, user_moves
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -79,7 +79,7 @@ def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: In
         return ""
     if moves.user_job_of(row) and not presence.is_present(s, row.to):
         return f"the daemon of {presence.node_name(s, row.to)} is away"
-    return mirrored.why_target_lost_mirror(s, row)
+    return mirror_access.why_target_lost_mirror(s, row)
 
 
 def _current_transfer(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:

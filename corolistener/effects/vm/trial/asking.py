@@ -8,7 +8,7 @@ import libvirt
 
 from corolistener.effects.vm.connections import Connection, libvirt_error_code, libvirt_error_message
 from corolistener.effects.vm.trial import packages
-from corolistener.effects.vm.trial.harmless import strip_for_trial
+from corolistener.effects.vm.trial.sanitizer import strip_for_trial
 
 NO_TRIAL = (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_ACCESS_DENIED, libvirt.VIR_ERR_OPERATION_DENIED)
 """With these errors, libvirt refuses the question and not the definition."""

@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.fencing import agents, schedule
 from corolistener.core.fencing.evidence import Attempt
-from corolistener.core.ledger import adopted, replication
+from corolistener.core.ledger import adoption_marks, replication
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import EMPTY, Known, Panic, Proven, Rows, Version
@@ -157,6 +157,6 @@ def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, c
     """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
     s = acting_master().state
     at = s.replica.version
-    s.replica.ledger.apply_rows(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
+    s.replica.ledger.apply_rows(Rows(placed=(adoption_marks.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
     s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)
-    assert bool(adopted.unstored_rows(s, GONE)) is not stored
+    assert bool(adoption_marks.unstored_rows(s, GONE)) is not stored

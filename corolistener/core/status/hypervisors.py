@@ -6,9 +6,9 @@ from dataclasses import replace
 from corolistener.answers.vms import Capacity, Carrier
 from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import admission, presence
-from corolistener.core.model.closed import Closed
+from corolistener.core.model.ineligibility import Closed
 from corolistener.core.model.rows import Maintenance
-from corolistener.core.placement import closed
+from corolistener.core.placement import eligibility
 from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
@@ -88,7 +88,7 @@ def _why_takes_no_vms(s: StatusScope, node: NodeId) -> str:
     """Return the code of the reason why a node gets no new VMs, or ''."""
     if node in s.group.present and not s.quorate:
         return Closed.NO_QUORUM.value
-    why = closed.why_closed(s, node)
+    why = eligibility.why_closed(s, node)
     return "" if why is None else why.value
 
 

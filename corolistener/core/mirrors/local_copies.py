@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
-from corolistener.core.mirrors import checking, knowledge, pausing, rules
+from corolistener.core.mirrors import mirror_state, resync_backoff, rules, verification
 from corolistener.core.mirrors.rules import Facts, MirrorClaim
 from corolistener.core.mirrors.scope import MirrorsScope, StepAttempt, Tending
 from corolistener.core.model.health import WHY_MOST
@@ -68,10 +68,10 @@ def gather_facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
         copy=local_copy_state(s, row),
         claim=claim,
         spent=row.sole == s.me and tending.spent == row.number,
-        other=knowledge.copy_report(s, row, other),
+        other=mirror_state.copy_report(s, row, other),
         other_here=presence.is_present(s, other),
-        other_owns=other in knowledge.hosts_allowed_primary(s, row),
-        other_apart=knowledge.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
+        other_owns=other in mirror_state.hosts_allowed_primary(s, row),
+        other_apart=mirror_state.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
     )
 
 
@@ -96,9 +96,9 @@ def start_due_steps(s: MirrorsScope, uses: Uses, now: Instant) -> None:
 
 
 def _claim_to_be_primary(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
-    if s.me not in knowledge.hosts_allowed_primary(s, row) or row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
+    if s.me not in mirror_state.hosts_allowed_primary(s, row) or row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
         return MirrorClaim.NONE
-    user = knowledge.vm_using_mirror(s, row)
+    user = mirror_state.vm_using_mirror(s, row)
     if user is not None and user.to == s.me and row.name not in uses.arrived:
         return MirrorClaim.ARRIVES if user.live and local_copy_state(s, row).connected else MirrorClaim.NONE
     if row.name in uses.open and local_copy_state(s, row).primary:
@@ -114,10 +114,10 @@ def _update_tending_state(s: MirrorsScope, f: Facts, tending: Tending, now: Inst
         tending.attached = (side.serial, side.repairs)
     if tending.done is not LAST_STEPS.get(f.row.stage):
         tending.done = None
-    if f.holds and tending.forbidden and rules.may_give_up_sole_copy(f) and knowledge.is_row_committed(s, f.row):
+    if f.holds and tending.forbidden and rules.may_give_up_sole_copy(f) and mirror_state.is_row_committed(s, f.row):
         tending.spent = f.row.number
-    pausing.track_breaks_and_pause(s, f, tending, now)
-    checking.update_check_state(s, f, tending, now)
+    resync_backoff.track_breaks_and_pause(s, f, tending, now)
+    verification.update_check_state(s, f, tending, now)
 
 
 # -- steps
@@ -126,7 +126,7 @@ def _update_tending_state(s: MirrorsScope, f: Facts, tending: Tending, now: Inst
 def _due_steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[MirrorStep]:
     """Yield the steps that would be right now, the most urgent first."""
     unused = f.copy.primary and f.row.name not in uses.open
-    sure = knowledge.is_row_committed(s, f.row)
+    sure = mirror_state.is_row_committed(s, f.row)
     if sure:
         yield from _permit_steps(f, tending)
     if s.mode is Mode.LEAVING:
@@ -141,7 +141,7 @@ def _due_steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Ins
         yield from _role_and_link_steps(s, f, now)
         yield from _first_data_steps(f)
         yield from _growth_steps(f)
-        yield from checking.due_steps(s, f, tending)
+        yield from verification.due_steps(s, f, tending)
     elif _awaits_attach(s, f):
         yield MirrorStep.ATTACH
 
@@ -240,7 +240,7 @@ def _must_change_route(f: Facts) -> bool:
 
 def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
     upto = replication.committed_index(s)
-    user = knowledge.vm_using_mirror(s, row)
+    user = mirror_state.vm_using_mirror(s, row)
     placed = user is None or replication.is_committed(s, user.vm.name, upto)
     return placed and admission.may_run_vms(s, now) and admission.is_admitted(s, upto)
 
@@ -263,7 +263,7 @@ def _begin_steps_in_idle_lanes(
     s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorStep], now: Instant
 ) -> Iterator[ChangeMirror]:
     """Yield an action for the first step of each idle lane that does not wait for its retry."""
-    if knowledge.is_row_committed(s, row):
+    if mirror_state.is_row_committed(s, row):
         tending.attempts = {step: each for step, each in tending.attempts.items() if step in steps or now < each.again_at}
     for step in steps:
         attempt = tending.attempts.get(step)
@@ -277,10 +277,10 @@ def _begin_steps_in_idle_lanes(
 
 def _build_step_action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
     ticket = s.out.new_ticket(Owner.MIRRORS)
-    if step in checking.STEPS:
-        return checking.begin_check_action(s, ChangeMirror(ticket, step, row), tending)
+    if step in verification.STEPS:
+        return verification.begin_check_action(s, ChangeMirror(ticket, step, row), tending)
     if step is MirrorStep.PROMOTE:
-        return ChangeMirror(ticket, step, row, qcow2=bool(knowledge.upkeep_of(s, row).snapshots))
+        return ChangeMirror(ticket, step, row, qcow2=bool(mirror_state.upkeep_of(s, row).snapshots))
     if step is not MirrorStep.ATTACH:
         return ChangeMirror(ticket, step, row)
     if tending.spent == row.number:
@@ -300,7 +300,7 @@ def on_step_finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Ins
     del tending.asked[step.lane]
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
     if step is MirrorStep.VERIFY:
-        checking.on_verify_finished(local_copy_state(s, row), tending, why, now)
+        verification.on_verify_finished(local_copy_state(s, row), tending, why, now)
         return True
     count = tending.attempts[step].count + 1 if step in tending.attempts else 1
     tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
@@ -313,7 +313,7 @@ def on_step_finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Ins
     if step is MirrorStep.FORBID:
         tending.forbidden = True
     elif step is MirrorStep.READ:
-        checking.on_read_succeeded(s, row, local_copy_state(s, row), tending)
+        verification.on_read_succeeded(s, row, local_copy_state(s, row), tending)
     elif step in LAST_STEPS.values():
         tending.done = step
     return True
@@ -334,7 +334,7 @@ def _build_copy_report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) 
     failed = next((step for step, each in tending.attempts.items() if each.why), None)
     return CopyReport(
         state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
-        stand=rules.stand_to_report(f) if knowledge.is_row_committed(s, f.row) else Stand.NONE,
+        stand=rules.stand_to_report(f) if mirror_state.is_row_committed(s, f.row) else Stand.NONE,
         number=f.row.number,
         promoting=tending.is_doing(MirrorStep.PROMOTE, MirrorStep.FORCE),
         used=f.row.name in uses.open,
@@ -343,7 +343,7 @@ def _build_copy_report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) 
         why="" if failed is None else tending.attempts[failed].why,
         source=tending.source,
         scrub=None if tending.scrub is None else tending.scrub.report,
-        pause_s=pausing.pause_after_breaks_ms(tending.breaks.count) // 1000,
+        pause_s=resync_backoff.pause_after_breaks_ms(tending.breaks.count) // 1000,
     )
 
 

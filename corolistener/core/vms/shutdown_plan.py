@@ -7,7 +7,7 @@ or this node would boot it again. Only a live migration that the master begins a
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.rows import Placed
-from corolistener.core.placement import closed, inputs
+from corolistener.core.placement import eligibility, inputs
 from corolistener.core.vms import departure
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
@@ -36,7 +36,7 @@ def track_vms_to_shut_down(s: VmsScope, now: Instant) -> frozenset[VmName]:
 
 def _is_unready(s: VmsScope, node: NodeId) -> bool:
     """Return whether a host reboots or has a fault. What it lacks during this leave, such as a late bridge, may still come."""
-    return closed.why_closed(s, node) is not None or bool(s.group.peers[node].health.storages)
+    return eligibility.why_closed(s, node) is not None or bool(s.group.peers[node].health.storages)
 
 
 def _find_unplaced(s: VmsScope, rows: list[Placed], coming: set[NodeId]) -> set[VmName]:

@@ -7,7 +7,7 @@ not checked first, because it reads only recently written blocks.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.mirrors.rules import Facts
 from corolistener.core.mirrors.scope import MirrorsScope, Scrubbing, Tending
 from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorStage
@@ -21,7 +21,7 @@ STEPS = (MirrorStep.READ, MirrorStep.VERIFY)
 
 def update_check_state(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Forget a check that is no longer asked for, and begin a scrub. A step in flight ends first."""
-    upkeep = knowledge.upkeep_of(s, f.row)
+    upkeep = mirror_state.upkeep_of(s, f.row)
     if tending.source is not None and not tending.is_doing(MirrorStep.READ):
         tending.source = _source_check_if_valid(tending.source, _new_source_check(s, f.row), f)
     if tending.is_doing(MirrorStep.VERIFY):
@@ -33,7 +33,7 @@ def update_check_state(s: MirrorsScope, f: Facts, tending: Tending, now: Instant
 
 
 def _new_source_check(s: MirrorsScope, row: Mirror) -> SourceCheck:
-    return SourceCheck(row.side_of(row.peer_of(s.me)).serial, knowledge.upkeep_of(s, row).retries)
+    return SourceCheck(row.side_of(row.peer_of(s.me)).serial, mirror_state.upkeep_of(s, row).retries)
 
 
 def _source_check_if_valid(check: SourceCheck, new: SourceCheck, f: Facts) -> SourceCheck | None:
@@ -60,7 +60,7 @@ def due_steps(s: MirrorsScope, f: Facts, tending: Tending) -> Iterator[MirrorSte
 
 def _will_feed_blank_copy(s: MirrorsScope, f: Facts) -> bool:
     """A host without a working volume group may stay so for weeks, and the result would be old by then."""
-    other = knowledge.mirror_capable_hosts(s).get(f.row.peer_of(f.me))
+    other = mirror_state.mirror_capable_hosts(s).get(f.row.peer_of(f.me))
     if other is None or other.why or f.other is None or f.other_made:
         return False
     return f.row.sole == f.me and not f.row.kept and f.row.stage is not MirrorStage.CREATING and f.copy.disk in WHOLE

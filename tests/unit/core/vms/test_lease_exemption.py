@@ -9,7 +9,7 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Version
 from corolistener.core.model.vm import Vm
 from corolistener.core.state import State
-from corolistener.core.vms import rogues, unlisted
+from corolistener.core.vms import lease_exemption, rogues
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.inventory import build_inventory
 from corolistener.core.vms.parts.failures import Failures
@@ -28,18 +28,18 @@ def new() -> State:
 
 def names(s: State) -> list[str]:
     """Return the names of the VMs that this node reports to the others."""
-    said = build_inventory(s.instances, s.replica.ledger, ME, all_named=unlisted.are_new_vms_reported(s))
+    said = build_inventory(s.instances, s.replica.ledger, ME, all_named=lease_exemption.are_new_vms_reported(s))
     assert said.complete is bool(said.instances)
     return [each.vm.name for each in said.instances]
 
 
 def test_from_its_first_lease_on_a_process_runs_nothing_without_one() -> None:
     s = new()
-    assert unlisted.is_exempt_from_suspension(s, A.name, Instant(NOW))
+    assert lease_exemption.is_exempt_from_suspension(s, A.name, Instant(NOW))
     s.lease.ever_held = True
-    assert not unlisted.is_exempt_from_suspension(s, A.name, Instant(NOW))
+    assert not lease_exemption.is_exempt_from_suspension(s, A.name, Instant(NOW))
     s.lease.ends = Instant(NOW + 1)
-    assert unlisted.is_exempt_from_suspension(s, A.name, Instant(NOW))
+    assert lease_exemption.is_exempt_from_suspension(s, A.name, Instant(NOW))
 
 
 def test_how_another_vm_of_the_name_ended_says_nothing_about_this_one() -> None:
@@ -79,7 +79,7 @@ def test_what_nobody_knows_is_named_when_the_next_process_spares_nothing(leased:
 def test_who_leaves_before_it_named_its_vms_leaves_them_as_they_are(stored: Version) -> None:
     s = new()
     s.lease.ever_held, s.lease.ends, s.replica.stored, s.mode = True, Instant(NOW + 1), stored, Mode.LEAVING
-    assert unlisted.is_exempt_from_suspension(s, A.name, Instant(NOW)) is (stored == Version())
+    assert lease_exemption.is_exempt_from_suspension(s, A.name, Instant(NOW)) is (stored == Version())
 
 
 def test_an_instance_with_a_label_is_named_at_once() -> None:

@@ -10,8 +10,8 @@ from corolistener.core.model.ties import Tie
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.events import ObservedInstance
+from corolistener.effects.vm.baseline_updates import Copied, Recorded
 from corolistener.effects.vm.inspection import Inspection
-from corolistener.effects.vm.recorded import Copied, Recorded
 from corolistener.host.hypervisor.baseline import Entry, Stamp
 
 VM = Vm("db", 1, definition="old", uuid="u")

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import knowledge, rules, tending
+from corolistener.core.mirrors import local_copies, mirror_state, rules
 from corolistener.core.mirrors.rules import MirrorClaim
 from corolistener.core.model import mirrors
 from corolistener.core.model.health import StorageFailure
@@ -29,18 +29,18 @@ def tend_local_mirrors(s: VmsScope, now: Instant) -> list[Instant | None]:
     s.volumes.promotions = {name: at for name, at in s.volumes.promotions.items() if name in s.replica.ledger.moving}
     if s.mode is Mode.LEAVING and s.departure.mirrors_until is None:
         s.departure.mirrors_until = Instant(now + LEAVE_MS)
-    tending.start_due_steps(s, _mirrors_in_use(s), now)
-    return [*tending.next_deadlines(s), *s.volumes.promotions.values(), s.departure.mirrors_until]
+    local_copies.start_due_steps(s, _mirrors_in_use(s), now)
+    return [*local_copies.next_deadlines(s), *s.volumes.promotions.values(), s.departure.mirrors_until]
 
 
-def _mirrors_in_use(s: VmsScope) -> tending.Uses:
+def _mirrors_in_use(s: VmsScope) -> local_copies.Uses:
     """Return the mirrors that instances on this node have open. While the hypervisor is silent, each VM that should run here
     may do so."""
     there = [each for each in s.instances.vms.values() if each.may_exist]
     unseen = [] if s.instances.known else [row.vm for row in s.replica.ledger.placements_on(s.me) if row.on]
     opened = {name for vm in (*unseen, *(each.vm for each in there)) for name in mirrors_of(vm)}
     arrived = {name for each in there if not _is_arriving(each) for name in mirrors_of(each.vm)}
-    return tending.Uses(opened, arrived, s.departure.host_stops)
+    return local_copies.Uses(opened, arrived, s.departure.host_stops)
 
 
 def _is_arriving(instance: Instance) -> bool:
@@ -49,7 +49,7 @@ def _is_arriving(instance: Instance) -> bool:
 
 def why_mirrors_not_ready(s: VmsScope, placed: Placed) -> str:
     """Return why a VM cannot start or arrive on this node yet because of its mirrors; '' if it can."""
-    for row in knowledge.mirrors_of_vm(s, placed.vm):
+    for row in mirror_state.mirrors_of_vm(s, placed.vm):
         if s.me in row.hosts and not _is_mirror_usable(s, row, arrives=bool(placed.to)):
             return why_mirror_unusable(s, row, placed) or f"the mirror {row.name} is being promoted"
     return ""
@@ -64,8 +64,8 @@ def is_awaiting_promotion(s: VmsScope, name: VmName) -> bool:
 
 
 def _is_mirror_usable(s: VmsScope, row: Mirror, arrives: bool) -> bool:
-    f = tending.gather_facts(s, row, MirrorClaim.OWNS)
-    if not (f.copy.writable and f.copy.published) or s.me not in knowledge.hosts_allowed_primary(s, row):
+    f = local_copies.gather_facts(s, row, MirrorClaim.OWNS)
+    if not (f.copy.writable and f.copy.published) or s.me not in mirror_state.hosts_allowed_primary(s, row):
         return False
     if row.excludes_copy_on(s.me) and not f.copy.peer_good:
         return False
@@ -79,13 +79,13 @@ def _is_mirror_usable(s: VmsScope, row: Mirror, arrives: bool) -> bool:
 def why_mirror_unusable(s: VmsScope, row: Mirror, placed: Placed) -> str:
     """Return a lasting reason why the VM's node, or the target of its move, cannot use the mirror; else ''."""
     node = placed.to or placed.node
-    if not knowledge.can_serve_vm(s, row, node):
+    if not mirror_state.can_serve_vm(s, row, node):
         return f"{presence.node_name(s, node)} has no current copy of the mirror {row.name}"
-    user = knowledge.vm_using_mirror(s, row)
+    user = mirror_state.vm_using_mirror(s, row)
     if user is not None and node not in user.holders:
         return f"the mirror {row.name} is also a disk of {user.vm.name} on {presence.node_name(s, user.node)}"
     for host in row.hosts:
-        report = knowledge.copy_report(s, row, host)
+        report = mirror_state.copy_report(s, row, host)
         if report is not None and report.failed in (MirrorStep.PROMOTE, MirrorStep.FORCE, MirrorStep.DEMOTE):
             return f"{presence.node_name(s, host)} cannot {report.failed.value} the mirror {row.name}: {report.why}"
     return ""
@@ -93,7 +93,7 @@ def why_mirror_unusable(s: VmsScope, row: Mirror, placed: Placed) -> str:
 
 def why_stalled(s: VmsScope, placed: Placed) -> str:
     """Return why a VM waits for a mirror for an unknown time, or ''. Other VMs must not wait for their turn behind it."""
-    return next(filter(None, (why_mirror_unusable(s, row, placed) for row in knowledge.mirrors_of_vm(s, placed.vm))), "")
+    return next(filter(None, (why_mirror_unusable(s, row, placed) for row in mirror_state.mirrors_of_vm(s, placed.vm))), "")
 
 
 def check_operation_may_begin(
@@ -104,7 +104,7 @@ def check_operation_may_begin(
         return True
     if operation is Operation.START:
         return not why_mirrors_not_ready(s, placed)
-    missing = [row for row in knowledge.mirrors_of_vm(s, placed.vm) if not _is_promoted_on_target(s, row, placed)]
+    missing = [row for row in mirror_state.mirrors_of_vm(s, placed.vm) if not _is_promoted_on_target(s, row, placed)]
     if not missing:
         s.volumes.promotions.pop(placed.vm.name, None)
     elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
@@ -114,8 +114,10 @@ def check_operation_may_begin(
 
 
 def _is_promoted_on_target(s: VmsScope, row: Mirror, placed: Placed) -> bool:
-    counts = knowledge.is_copy_current(s, row, placed.to)
-    return counts and knowledge.copy_state(s, row, placed.to).published and tending.local_copy_state(s, row).peer_primary
+    counts = mirror_state.is_copy_current(s, row, placed.to)
+    return (
+        counts and mirror_state.copy_state(s, row, placed.to).published and local_copies.local_copy_state(s, row).peer_primary
+    )
 
 
 def must_destroy_arrival(s: VmsScope, instance: Instance, placed: Placed | None) -> bool:
@@ -127,17 +129,17 @@ def must_destroy_arrival(s: VmsScope, instance: Instance, placed: Placed | None)
 
 def why_target_lost_mirror(s: VmsScope, placed: Placed) -> str:
     """Return why the target of a live migration could not use one of the VM's mirrors, or ''."""
-    for row in knowledge.mirrors_of_vm(s, placed.vm) if s.mirrors.host is not None else ():
-        if row.excludes_copy_on(placed.to) or not tending.local_copy_state(s, row).connected:
+    for row in mirror_state.mirrors_of_vm(s, placed.vm) if s.mirrors.host is not None else ():
+        if row.excludes_copy_on(placed.to) or not local_copies.local_copy_state(s, row).connected:
             return f"{presence.node_name(s, placed.to)} has lost its current copy of the mirror {row.name}"
     return ""
 
 
 def storage_failures(s: VmsScope) -> Iterator[StorageFailure]:
     """Yield a failed disk for each VM here that cannot work, while only the other host's copy counts (safety rule 31)."""
-    for row in tending.local_mirrors(s) if s.mirrors.host is not None else ():
-        copy = tending.local_copy_state(s, row)
-        user = knowledge.vm_using_mirror(s, row)
+    for row in local_copies.local_mirrors(s) if s.mirrors.host is not None else ():
+        copy = local_copies.local_copy_state(s, row)
+        user = mirror_state.vm_using_mirror(s, row)
         if row.excludes_copy_on(s.me) and not copy.writable and user is not None and user.on and user.node == s.me:
             why = f"only the copy on {presence.node_name(s, row.sole)} is current"
             yield StorageFailure(mirrors.device_path_of(row.name), why, copy.frozen, user.vm.name, mirrors.DIRECTORY)
@@ -149,4 +151,4 @@ def delays_farewell(s: VmsScope, now: Instant) -> bool:
     if not s.mirrors.copies or (until is not None and now >= until):
         return False
     uses = _mirrors_in_use(s)
-    return any(any(tending.leaving_steps(s, row, uses)) for row in tending.local_mirrors(s))
+    return any(any(local_copies.leaving_steps(s, row, uses)) for row in local_copies.local_mirrors(s))

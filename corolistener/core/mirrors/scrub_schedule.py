@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import checking, knowledge
+from corolistener.core.mirrors import mirror_state, verification
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import upkeep
 from corolistener.core.model.later import Extra
@@ -18,7 +18,7 @@ def next_upkeep_changes(s: MirrorsScope) -> Rows:
     ids = {row.id for row in s.mirrors.rows.values()}
     changes = [Extra(upkeep.KIND, key) for key in s.mirrors.upkeep if key not in ids]
     for row in s.mirrors.rows.values():
-        found = knowledge.upkeep_of(s, row)
+        found = mirror_state.upkeep_of(s, row)
         if (
             changed := _without_overtaken_offline(s, row, found)
             or _end_scrub_if_over(s, row, found)
@@ -36,14 +36,14 @@ def _without_overtaken_offline(s: MirrorsScope, row: Mirror, found: Upkeep) -> U
     node = found.offline
     if not node:
         return None
-    is_overtaken = node not in row.hosts or node == row.sole or node in knowledge.hosts_allowed_primary(s, row)
-    is_replaced = knowledge.has_no_volume(s, row, node) and not found.offline_when_blank
+    is_overtaken = node not in row.hosts or node == row.sole or node in mirror_state.hosts_allowed_primary(s, row)
+    is_replaced = mirror_state.has_no_volume(s, row, node) and not found.offline_when_blank
     return replace(found, offline=NO_NODE) if is_overtaken or is_replaced else None
 
 
 def scrub_host_day(s: MirrorsScope, row: Mirror) -> int:
     """Return the day by the clock of the host that scrubs this mirror; 0 without its report."""
-    host = knowledge.mirror_capable_hosts(s).get(checking.scrubbing_host(row))
+    host = mirror_state.mirror_capable_hosts(s).get(verification.scrubbing_host(row))
     return 0 if host is None else host.day
 
 
@@ -55,7 +55,7 @@ def upkeep_after_scrub(s: MirrorsScope, row: Mirror, found: Upkeep, broken: str)
 def _end_scrub_if_over(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
     if found.scrub is ScrubStage.IDLE:
         return None
-    report = knowledge.copy_report(s, row, checking.scrubbing_host(row))
+    report = mirror_state.copy_report(s, row, verification.scrubbing_host(row))
     scrub = None if report is None else report.scrub
     if scrub is not None and scrub.number == found.scrubs and scrub.done:
         if not scrub.broken:
@@ -75,7 +75,7 @@ def _why_scrub_cannot_go_on(s: MirrorsScope, row: Mirror) -> str:
     """Return why a scrub cannot go on, or ''. It must not wait, because the other mirrors wait for it."""
     if row.sole or not all(presence.is_present(s, node) for node in row.hosts):
         return "one copy was not current"
-    return "the mirror was growing" if knowledge.is_growing(s, row) else ""
+    return "the mirror was growing" if mirror_state.is_growing(s, row) else ""
 
 
 def _with_schedule_started(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
@@ -92,7 +92,7 @@ def _with_next_scrub_running(s: MirrorsScope) -> Upkeep | None:
     that has waited longest."""
     if any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
         return None
-    due = [knowledge.upkeep_of(s, row) for row in s.mirrors.rows.values() if _is_scrub_due(s, row)]
+    due = [mirror_state.upkeep_of(s, row) for row in s.mirrors.rows.values() if _is_scrub_due(s, row)]
     first = min(due, key=lambda each: (each.scrub is not ScrubStage.WANTED, each.day), default=None)
     if first is None:
         return None
@@ -101,10 +101,10 @@ def _with_next_scrub_running(s: MirrorsScope) -> Upkeep | None:
 
 
 def _is_scrub_due(s: MirrorsScope, row: Mirror) -> bool:
-    found = knowledge.upkeep_of(s, row)
+    found = mirror_state.upkeep_of(s, row)
     if found.scrub is ScrubStage.WANTED:
         return True
     days = s.config.vms.verify_days
     if not (days and found.day) or scrub_host_day(s, row) < found.day + (1 if found.broken else days):
         return False
-    return knowledge.is_mirror_whole(s, row) and not knowledge.fragile_hosts(s, row)
+    return mirror_state.is_mirror_whole(s, row) and not mirror_state.fragile_hosts(s, row)

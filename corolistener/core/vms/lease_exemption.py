@@ -10,7 +10,7 @@ This exemption must end before other members can adopt the VMs. So the node repo
 needed. That is the case once the node has had its first lease and has stored the ledger on disk for the next daemon process.
 
 The label tells a new node from one whose disk has lost the ledger. A new node also feeds its watchdog while the hypervisor does
-not answer or the service does not stop, as long as no other node can rely on that watchdog (`dangers.is_founding_node`).
+not answer or the service does not stop, as long as no other node can rely on that watchdog (`exposure.is_founding_node`).
 """
 
 from corolistener.core.model.lifecycle import Mode

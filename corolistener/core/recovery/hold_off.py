@@ -6,7 +6,7 @@ moves back and forth. Each move improves one goal of the planner, and harms no e
 
 from typing import NamedTuple
 
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.hold_status import held_nodes
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import NodesLost

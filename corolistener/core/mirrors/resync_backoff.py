@@ -1,6 +1,6 @@
 """Keeps a copy apart for growing pauses if its resyncs keep breaking. Each attempt stalls the guest until DRBD gives up."""
 
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.mirrors.rules import Facts
 from corolistener.core.mirrors.scope import Breaks, MirrorsScope, Tending
 from corolistener.core.model.mirrors import ATTACHED, Link
@@ -17,7 +17,7 @@ STEADY_MS = 60_000
 
 def track_breaks_and_pause(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Count the breaks, and begin or end a pause."""
-    retries = knowledge.upkeep_of(s, f.row).retries
+    retries = mirror_state.upkeep_of(s, f.row).retries
     if retries != tending.breaks.retries or f.row.excludes_copy_on(f.me):
         tending.breaks = Breaks(retries)
     breaks = tending.breaks

@@ -5,7 +5,7 @@ the watchdog without a lease, and sends a farewell only after a complete invento
 """
 
 from corolistener.core.membership.waiver import Waiver
-from corolistener.core.vms import outages, unlisted
+from corolistener.core.vms import lease_exemption, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
@@ -15,7 +15,7 @@ def is_founding_node(s: VmsScope) -> bool:
 
     A node whose disk has lost the ledger looks new too. But a watchdog that other nodes rely on was running before.
     """
-    return s.watchdog.private and s.replica.blank and not unlisted.may_have_managed_instance(s)
+    return s.watchdog.private and s.replica.blank and not lease_exemption.may_have_managed_instance(s)
 
 
 def may_lose_vms_by_timeout(s: VmsScope) -> bool:
@@ -58,5 +58,5 @@ def is_no_vm_running(s: VmsScope) -> bool:
 def are_all_suspended_or_exempt(s: VmsScope, now: Instant) -> bool:
     """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
     instances = s.instances
-    others = (each for name, each in instances.vms.items() if not unlisted.is_exempt_from_suspension(s, name, now))
+    others = (each for name, each in instances.vms.items() if not lease_exemption.is_exempt_from_suspension(s, name, now))
     return instances.known and all(each.quiet and not outages.may_have_pending_write(s, each) for each in others)

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.core.mirrors import tending
+from corolistener.core.mirrors import local_copies
 from corolistener.core.model.mirrors import Disk, Link, MirrorStage
 from corolistener.core.protocol.mirrors import MirrorStep
-from corolistener.core.vms import mirrored
+from corolistener.core.vms import mirror_access
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.mirrors import Writer
 
@@ -30,7 +30,9 @@ class Pair:
     def steps(self, lease_left_ms=1):
         """Return the steps that n1 begins if none is under way."""
         self.state.mirrors.tending.clear()
-        tending.start_due_steps(self.state, tending.Uses(set(), set(), host_stops=False), self.state.lease.ends - lease_left_ms)
+        local_copies.start_due_steps(
+            self.state, local_copies.Uses(set(), set(), host_stops=False), self.state.lease.ends - lease_left_ms
+        )
         return [each.step for each in self.state.mirrors.tending[self.copy.id].asked.values()]
 
 
@@ -64,7 +66,7 @@ def test_a_mirror_that_is_being_removed_gets_no_permit():
 def test_a_named_host_without_a_disk_stops_waiting_for_its_peer():
     named = Pair("fault mirror-cut n1", "advance 6s")
     named.lists(disk=Disk.DISKLESS)
-    tending.start_due_steps(named.state, tending.Uses({"web"}, {"web"}, host_stops=False), named.state.lease.ends - 1)
+    local_copies.start_due_steps(named.state, local_copies.Uses({"web"}, {"web"}, host_stops=False), named.state.lease.ends - 1)
     assert named.state.mirrors.tending[named.copy.id].is_doing(MirrorStep.DISCONNECT)
 
 
@@ -77,7 +79,7 @@ def test_only_an_operators_attach_accepts_a_failed_source():
     memory.attached = (1, 0)
     row = pair.state.mirrors.rows["web"]
     pair.state.mirrors.rows["web"] = replace(row, sides=row.sides_with(1, replace(row.side_of(1), repairs=1)))
-    tending.start_due_steps(pair.state, tending.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
+    local_copies.start_due_steps(pair.state, local_copies.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
     assert memory.asked["mirror"].repairs
 
 
@@ -88,16 +90,16 @@ def test_a_copy_whose_number_is_returned_does_not_attach_as_the_named_one():
     memory = named.state.mirrors.tending[named.copy.id]
     assert memory.asked.pop("mirror").mirror.sole == 1
     memory.spent = named.state.mirrors.rows["web"].number
-    tending.start_due_steps(named.state, tending.Uses(set(), set(), host_stops=False), named.state.lease.ends - 1)
+    local_copies.start_due_steps(named.state, local_copies.Uses(set(), set(), host_stops=False), named.state.lease.ends - 1)
     assert not memory.asked["mirror"].mirror.sole
 
 
 def test_no_vm_starts_beside_a_consistent_peer(pair):
     placed = pair.state.replica.ledger.placements["a"]
     pair.lists(peer_disk=Disk.INCONSISTENT)
-    assert not mirrored.why_mirrors_not_ready(pair.state, placed)
+    assert not mirror_access.why_mirrors_not_ready(pair.state, placed)
     pair.lists(peer_disk=Disk.CONSISTENT)
-    assert mirrored.why_mirrors_not_ready(pair.state, placed)
+    assert mirror_access.why_mirrors_not_ready(pair.state, placed)
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ because votequorum always expects the device's vote.
 
 import json
 
-from corolistener.core.ledger import adopted, sync, witnesses
+from corolistener.core.ledger import adoption_marks, sync, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra
@@ -115,4 +115,4 @@ def rows_for_returning_nodes(s: LedgerScope) -> Rows:
 
 def _is_ready_to_return(s: LedgerScope, node: NodeId) -> bool:
     peer = s.group.peers[node]
-    return not peer.disallowed and adopted.has_stored_term(s, node) and peer.file == s.local_file.file
+    return not peer.disallowed and adoption_marks.has_stored_term(s, node) and peer.file == s.local_file.file

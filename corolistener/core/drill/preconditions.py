@@ -7,7 +7,7 @@ from corolistener.core.fencing.drill_results import AGENT, WATCHDOG
 from corolistener.core.mastership import database_hosts
 from corolistener.core.membership import presence, waiver
 from corolistener.core.model.config import ProofKind
-from corolistener.core.placement import closed
+from corolistener.core.placement import eligibility
 from corolistener.core.status import failover, outages, unprotected
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.scope import StatusScope
@@ -25,7 +25,7 @@ def why_drill_is_refused(s: StatusScope, node: NodeId) -> str:
         return f"{name} is no member"
     left = unprotected.describe_node(s, node)
     if left["unknown"]:
-        return f"the VMs of {name} are unknown: {closed.describe_silent_libvirt(s, node) or 'ask again in a moment'}"
+        return f"the VMs of {name} are unknown: {eligibility.describe_silent_libvirt(s, node) or 'ask again in a moment'}"
     if left["count"]:
         which = ", ".join(each["name"] for each in left["vms"])
         if left["count"] > len(left["vms"]):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.core.mirrors import upkeeping
+from corolistener.core.mirrors import scrub_schedule
 from corolistener.core.model import upkeep
 from corolistener.core.model.rows import EMPTY
 from corolistener.core.model.upkeep import ScrubStage, Upkeep
@@ -37,13 +37,13 @@ def change(s, name, **fields):
 def changed(s):
     """Return the next upkeep rows by their mirrors' names."""
     names = {row.id: row.name for row in s.mirrors.rows.values()}
-    return {names[each.key]: upkeep._parse_row(each.text) for each in upkeeping.next_upkeep_changes(s).extras}
+    return {names[each.key]: upkeep._parse_row(each.text) for each in scrub_schedule.next_upkeep_changes(s).extras}
 
 
 def test_the_first_scrub_comes_after_a_whole_period(s):
     assert [each.day for each in s.mirrors.upkeep.values()] == [FIRST_DAY] * 2
     change(s, "web", day=FIRST_DAY - 29)
-    assert upkeeping.next_upkeep_changes(s) == EMPTY
+    assert scrub_schedule.next_upkeep_changes(s) == EMPTY
     change(s, "web", day=FIRST_DAY - 30)
     assert changed(s)["web"].scrub is ScrubStage.RUNNING
 
@@ -88,4 +88,4 @@ def test_a_copy_that_is_needed_is_not_offline_later(s):
 
 def test_the_upkeep_goes_with_its_mirror(s):
     s.mirrors.upkeep["gone"] = Upkeep("gone")
-    assert [(each.key, each.text) for each in upkeeping.next_upkeep_changes(s).extras] == [("gone", "")]
+    assert [(each.key, each.text) for each in scrub_schedule.next_upkeep_changes(s).extras] == [("gone", "")]

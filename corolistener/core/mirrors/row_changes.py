@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from corolistener.core.ledger import sync
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
@@ -68,10 +68,10 @@ def _go_on_without_hosts(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mir
     if len(survivors) != 1 or row.stage is MirrorStage.CREATING:
         return row
     (survivor,) = survivors
-    report = knowledge.copy_report(s, row, survivor)
+    report = mirror_state.copy_report(s, row, survivor)
     if report is None:
         return None if presence.is_present(s, survivor) else row
-    state = knowledge.copy_state(s, row, survivor)
+    state = mirror_state.copy_state(s, row, survivor)
     if state.serial and state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None:
         return None
     if row.excludes_copy_on(survivor) or state.disk not in WHOLE:
@@ -88,7 +88,7 @@ def _with_reported_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
     An order that has come too late is withdrawn. It then counts as a repair, because its command waits for a higher sum.
     """
     for side in row.sides:
-        report = knowledge.copy_report(s, row, side.node)
+        report = mirror_state.copy_report(s, row, side.node)
         if report is None:
             continue
         serial = report.state.serial
@@ -106,7 +106,7 @@ def _with_lost_growth(s: MirrorsScope, row: Mirror) -> Mirror | None:
     A kept copy counts only once an operator has chosen it, because the other host may lack the room.
     """
     for node in row.hosts:
-        state = knowledge.copy_state(s, row, node)
+        state = mirror_state.copy_state(s, row, node)
         if node != row.kept and state.disk in WHOLE and state.device_size > row.size:
             return replace(row, size=state.device_size)
     return None
@@ -121,20 +121,20 @@ def without_blanking_order(row: Mirror, node: NodeId, serial: int) -> Mirror:
 
 def _has_caught_up_in_use(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether both hosts call a copy current that cannot be made blank, because a guest uses it."""
-    source = knowledge.copy_state(s, row, row.peer_of(node))
+    source = mirror_state.copy_state(s, row, row.peer_of(node))
     return report.used and report.state.primary and all(each.good and each.peer_good for each in (report.state, source))
 
 
 def _grant_take_or_return(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row that grants a host's request to count alone, or to let both copies count again; else None."""
     for node in row.hosts:
-        report = knowledge.copy_report(s, row, node)
+        report = mirror_state.copy_report(s, row, node)
         if report is None or report.number != row.number or row.excludes_copy_on(node):
             continue
         other = row.peer_of(node)
         if report.stand is Stand.TAKES and (row.sole == node or not _may_write(s, row, other)):
             return name_sole_copy(s, row, node)
-        if report.stand is Stand.RETURNS and knowledge.copy_state(s, row, other).serial and not row.kept:
+        if report.stand is Stand.RETURNS and mirror_state.copy_state(s, row, other).serial and not row.kept:
             return name_sole_copy(s, row, NO_NODE)
     return None
 
@@ -143,7 +143,7 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a member is primary with a good copy, or is about to say whether it is."""
     if node in s.group.peers and node not in s.mirrors.reports:
         return True
-    report = knowledge.copy_report(s, row, node)
+    report = mirror_state.copy_report(s, row, node)
     if report is None:
         return False
     return report.primary and report.state.good and not _is_left_behind(s, row, node, report)
@@ -151,15 +151,15 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
     """Return whether the guest runs on the other host, and only another program can keep this member primary."""
-    successor = knowledge.copy_report(s, row, row.peer_of(node))
-    if successor is None or node in knowledge.hosts_allowed_primary(s, row):
+    successor = mirror_state.copy_report(s, row, row.peer_of(node))
+    if successor is None or node in mirror_state.hosts_allowed_primary(s, row):
         return False
     return successor.used and successor.state.primary and not report.used
 
 
 def _row_in_next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
     if row.stage is MirrorStage.CREATING and _has_first_data(s, row):
-        awaits_image = row.source or knowledge.upkeep_of(s, row).snapshots
+        awaits_image = row.source or mirror_state.upkeep_of(s, row).snapshots
         return replace(row, stage=MirrorStage.FILLING if awaits_image else MirrorStage.READY, accepted=False)
     if row.stage is not MirrorStage.CLOSING:
         return None
@@ -170,8 +170,8 @@ def _row_in_next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
 
 def _has_first_data(s: MirrorsScope, row: Mirror) -> bool:
     if row.accepted:
-        return knowledge.copy_state(s, row, row.sole).good
-    return all(knowledge.is_copy_current(s, row, node) for node in row.hosts)
+        return mirror_state.copy_state(s, row, row.sole).good
+    return all(mirror_state.is_copy_current(s, row, node) for node in row.hosts)
 
 
 def why_not_removable(s: MirrorsScope, row: Mirror) -> str:
@@ -187,7 +187,7 @@ def why_not_removable(s: MirrorsScope, row: Mirror) -> str:
 
 def _why_close_failed(s: MirrorsScope, row: Mirror) -> str:
     for node in row.hosts:
-        report = knowledge.copy_report(s, row, node)
+        report = mirror_state.copy_report(s, row, node)
         if report is not None and report.failed is MirrorStep.CLOSE:
             return f"on {presence.node_name(s, node)}, {report.why}"
     return ""
@@ -203,23 +203,23 @@ def is_host_removed(s: MirrorsScope, node: NodeId) -> bool:
 
 
 def _have_all_hosts_done(s: MirrorsScope, row: Mirror, step: MirrorStep) -> bool:
-    reports = (knowledge.copy_report(s, row, node) for node in _remaining_hosts(s, row))
+    reports = (mirror_state.copy_report(s, row, node) for node in _remaining_hosts(s, row))
     return all(each is not None and each.done is step for each in reports)
 
 
 def _with_host_changes(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after a host has got another address or a successor, or the mirror has followed its VM."""
-    offers = knowledge.mirror_capable_hosts(s)
+    offers = mirror_state.mirror_capable_hosts(s)
     for side in row.sides:
         host = offers.get(side.node)
         if host is not None and host.address and host.address != side.address:
             return replace(row, sides=row.sides_with(side.node, replace(side, address=host.address)))
-        if row.kept == side.node and knowledge.has_no_volume(s, row, side.node):
+        if row.kept == side.node and mirror_state.has_no_volume(s, row, side.node):
             return replace(row, kept=NO_NODE)  # a new machine has the id of the old one
         if is_host_removed(s, side.node) and (changed := _with_successor_host(s, row, side)):
             return changed
     other = row.peer_of(row.home)
-    if knowledge.hosts_allowed_primary(s, row) == (other,) and knowledge.copy_state(s, row, other).primary:
+    if mirror_state.hosts_allowed_primary(s, row) == (other,) and mirror_state.copy_state(s, row, other).primary:
         return replace(row, home=other)
     return None
 
@@ -232,7 +232,7 @@ def _with_successor_host(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | N
         return None
     if row.home == gone.node:
         return replace(row, home=survivor)
-    offers = knowledge.mirror_capable_hosts(s)
+    offers = mirror_state.mirror_capable_hosts(s)
     for node, host in offers.items():
         if survivor not in offers or offers[survivor].why or host.shares_group(offers[survivor]):
             continue

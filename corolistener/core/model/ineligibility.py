@@ -4,7 +4,7 @@ from enum import StrEnum
 
 
 class Closed(StrEnum):
-    """The values of `why` in the answer about a node. core/placement/closed decides which applies."""
+    """The values of `why` in the answer about a node. core/placement/eligibility decides which applies."""
 
     LEFT = "left"
     NO_QUORUM = "no-quorum"

@@ -4,7 +4,7 @@ from corolistener.core.disk import paths
 from corolistener.core.ledger import state_disk
 from corolistener.core.membership import presence
 from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model.closed import REMEDIES, WORDS, Closed
+from corolistener.core.model.ineligibility import REMEDIES, WORDS, Closed
 from corolistener.ids import NodeId
 
 

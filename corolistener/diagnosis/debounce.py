@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
-from corolistener.diagnosis import hiding, mirrors, self_checks, vms
+from corolistener.diagnosis import masking, mirrors, self_checks, vms
 from corolistener.diagnosis.causes import AMBIGUOUS, Circumstance, codes_explained_by, group_by_cause, stands_out
 from corolistener.diagnosis.rule import NOTE
 from corolistener.history.alerts import EVERY, NEVER, STARTING, UNSEEN, Due, Explained
@@ -201,11 +201,11 @@ def _codes_of_planned_work(status: Diagnosed) -> set[str]:
 
 def _may_last(key: Key, watched: Watched, status: Diagnosed) -> bool:
     """Return whether this problem may have left the diagnosis only because things got worse."""
-    if hiding.is_replaced(key.code, key.node, status):
+    if masking.is_replaced(key.code, key.node, status):
         return True
-    if key.code in hiding.OF_VMS and hiding.may_be_down(watched.vms, status):
+    if key.code in masking.OF_VMS and masking.may_be_down(watched.vms, status):
         return True
-    return key.code in hiding.OF_MEMBERS and bool(_absent_nodes(status) - watched.absent)
+    return key.code in masking.OF_MEMBERS and bool(_absent_nodes(status) - watched.absent)
 
 
 def _is_hidden(key: Key, status: Diagnosed) -> bool:
@@ -213,7 +213,7 @@ def _is_hidden(key: Key, status: Diagnosed) -> bool:
     unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
     if key.code in self_checks.KINDS:
         return key.node in unchecked
-    if (key.code.startswith("mirror-") or key.code in hiding.FORECASTS) and mirrors.are_reports_awaited(status):
+    if (key.code.startswith("mirror-") or key.code in masking.FORECASTS) and mirrors.are_reports_awaited(status):
         return True
     if key.code in codes_explained_by(Circumstance.ABSENCE) and not key.node:
         return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))

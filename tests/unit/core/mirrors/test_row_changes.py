@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.mirrors import deciding
+from corolistener.core.mirrors import row_changes
 from corolistener.sim.runs.script import Teller
 
 PAIR = ("nodes 2 device=1", "vms mirrors", "boot", "settle", "mirror n1 create web", "advance 4s")
@@ -15,6 +15,6 @@ def test_only_a_primary_without_a_guest_is_passed_over():
     s = teller.w.daemons[1].pump.core.state
     row = s.mirrors.rows["web"]
     assert s.mirrors.reports[1][row.id].primary
-    assert [deciding._may_write(s, row, node) for node in (1, 2)] == [False, True]
+    assert [row_changes._may_write(s, row, node) for node in (1, 2)] == [False, True]
     s.mirrors.reports[1][row.id] = replace(s.mirrors.reports[1][row.id], used=True)
-    assert deciding._may_write(s, row, 1)
+    assert row_changes._may_write(s, row, 1)

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli.checks import check, patience, ring
+from corolistener.cli.checks import check, ring, time_limits
 from corolistener.cli.checks.findings import Check, Finding, Found, run_all
 from corolistener.host import resolver
 from corolistener.settings.schema import Settings
@@ -35,17 +35,17 @@ def over() -> Iterator[threading.Event]:
 
 def wait_at_most(seconds: float, monkeypatch: pytest.MonkeyPatch) -> str:
     """Limit the patience, and return the words for a wait in vain."""
-    monkeypatch.setattr(patience, "MOST_S", seconds)
-    patience.local_timeout_s.cache_clear()
+    monkeypatch.setattr(time_limits, "MOST_S", seconds)
+    time_limits.local_timeout_s.cache_clear()
     return f"no answer within {seconds:.0f} s"
 
 
 def test_a_busy_machine_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(patience, "IDLE_S", 1)
+    monkeypatch.setattr(time_limits, "IDLE_S", 1)
     monkeypatch.setattr(
-        patience, "time", SimpleNamespace(monotonic=lambda: 9 * time.thread_time(), thread_time=time.thread_time)
+        time_limits, "time", SimpleNamespace(monotonic=lambda: 9 * time.thread_time(), thread_time=time.thread_time)
     )
-    assert patience.local_timeout_s() >= 9
+    assert time_limits.local_timeout_s() >= 9
 
 
 @pytest.mark.parametrize("terminal", [True, False])
@@ -58,7 +58,7 @@ def test_only_a_terminal_shows_what_is_awaited(terminal: bool, monkeypatch: pyte
             return terminal
 
     monkeypatch.setattr(sys, "stderr", screen := Screen())
-    assert patience.wait_for_result(result, "systemd", time.monotonic()) == "answer"
+    assert time_limits.wait_for_result(result, "systemd", time.monotonic()) == "answer"
     assert re.fullmatch(r"\r\033\[Kwaiting for systemd, at most \d+ s more\r\033\[K" if terminal else "", screen.getvalue())
 
 
