@@ -77,7 +77,7 @@ def status_lines(status: Diagnosed, verbose: bool = False) -> Iterator[str]:
 
 def main_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for what an operator decides by. A part that the cluster does not use has no line."""
-    yield "cluster", _describe_cluster(status)
+    yield "cluster", f"{status['cluster']}; {node_text.describe_votes(status)}"
     if reset := status.get("last_reset"):
         yield "last reset", hold_text.describe_reset(reset["at"], reset["why"])
     yield from _vm_facts(status)
@@ -120,10 +120,6 @@ def internal_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield "config", _describe_config(status)
     yield "ledger", _describe_ledger(status["ledger"], names)
     yield from _drill_facts(status, names)
-
-
-def _describe_cluster(status: Diagnosed) -> str:
-    return f"{status['cluster']}; {node_text.describe_votes(status)}"
 
 
 def _storage_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:

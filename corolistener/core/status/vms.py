@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import starmap
 
 from corolistener.answers import vms as answers
-from corolistener.answers.vms import Instance, Notable, Unmanaged, Vm, Vms
+from corolistener.answers.vms import Candidate, Instance, Notable, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.hold.hold_status import has_keeper_seen_vm_stop
 from corolistener.core.ledger import state_disk, wishes
@@ -19,12 +19,12 @@ from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators import remedies
-from corolistener.core.placement import eligibility, holds, networks
+from corolistener.core.placement import eligibility, holds, inputs, networks, planner
+from corolistener.core.placement.account import Account
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages, unprotected
-from corolistener.core.status.candidates import candidate_nodes_for
 from corolistener.core.status.hypervisors import describe_vm_hosts
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vm_states import (
@@ -272,4 +272,26 @@ def _describe_unmanaged_vms(s: StatusScope, here: Iterable[tuple[str, str]]) -> 
             if each.unmanaged and s.replica.ledger.row_of(each.vm) is None:
                 found = [one for one in found if one["name"] != each.vm.name]
                 found.append({"name": each.vm.name, "why": each.unmanaged, "node": node})
+    return found
+
+
+# -- Reports for each node whether it can take a VM, and if not, why. Uses the same capacity accounting as the planner.
+
+
+def candidate_nodes_for(s: StatusScope, name: VmName) -> list[Candidate]:
+    """Evaluate each other node as a destination for this VM. Return the results sorted by node id."""
+    row = s.replica.ledger.placements[name]
+    leaving = {each.vm.name: each.vm for each in s.replica.ledger.placements_on(row.node) if each.on or each is row}
+    account = Account(inputs.nodes_taking_vms(s, {row.node}))
+    account.record_existing_vms([(each.vm, each.node) for each in inputs.existing_placements(s, leaving)])
+    unit = account.build_unit(next(part for part in planner.split_by_affinity(leaving) if row.vm in part))
+    found: list[Candidate] = []
+    for room, why in account.obstacles_by_node(unit):
+        obstacle, subject = (why[0].value, why[1]) if why is not None else ("", "")
+        missing_mib = max(0, unit.memory_kib - room.memory_kib + 1023) // 1024
+        found.append(
+            Candidate(
+                node=room.node, obstacle=obstacle, subject=subject, free_mib=room.memory_kib // 1024, missing_mib=missing_mib
+            )
+        )
     return found

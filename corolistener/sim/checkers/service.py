@@ -246,3 +246,16 @@ def _could_be_master(daemon: Daemon, acting: Daemon) -> bool:
     entry = daemon.machine.disk.load()[0].find_node(daemon.machine.id)
     replica = not world.options.database or (entry is not None and entry.replication is not False)
     return same and replica and peer is not None and not peer.disallowed and world.heap.now - daemon.machine.able_since > 60_000
+
+
+# -- Checks that no promotion loses a commit that a standby has confirmed, unless an operator has accepted that.
+
+
+class CommitChecker(Rule):
+    """Judges by the data of the servers (sim/world/databases)."""
+
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        found = self.world.databases
+        if found is not None and found.sync and found.lost:
+            return f"a promotion has lost {found.lost} confirmed commits under synchronous replication"
+        return None

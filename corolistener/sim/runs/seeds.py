@@ -39,8 +39,7 @@ from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import draw_episodes
 from corolistener.sim.runs.seeds_defaults import default_options, default_vm_words, uses_default_settings
-from corolistener.sim.runs.seeds_disk import draw_disk_faults
-from corolistener.sim.runs.seeds_vms import draw_hold_words, draw_vms
+from corolistener.sim.runs.seeds_vms import draw_disk_faults, draw_hold_words, draw_vms
 from corolistener.sim.runs.seeds_votes import draw_quorum_setup, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
 from corolistener.sim.world.options import Options, parse_vm_options

@@ -16,7 +16,7 @@ def ping(segment, tmp_path):
 
 
 def test_one_answer_is_enough(ping, monkeypatch):
-    monkeypatch.setattr("corolistener.effects.isolation.life_signs.ROUNDS", 300)  # a new bridge may forward late
+    monkeypatch.setattr("corolistener.effects.isolation.effect.ROUNDS", 300)  # a new bridge may forward late
     with pytest.raises(EffectError, match="answers a ping"):
         ping("10.9.0.3", "10.9.0.2")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from lab.hypervisor import domain_xml
 
-from corolistener.effects.vm.trial.asking import why_start_would_fail
+from corolistener.effects.vm.trial.rounds import why_start_would_fail
 from corolistener.host.threads import start_thread
 
 EMULATOR = "<emulator>/usr/bin/qemu-system-x86_64</emulator>"
