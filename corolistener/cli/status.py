@@ -180,7 +180,8 @@ def _membership_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
-    names, state = vm_text.node_names(status["nodes"]), render.describe(render.MEMBERSHIP, info["state"])
+    names = vm_text.node_names(status["nodes"])
+    state = render.describe(render.MEMBERSHIP, info["state"])
     yield "membership", f"{state}; {info['members']} of {len(names)} nodes are members, generation {info['generation']}"
     blocked = "" if info["quorate"] else ", Activity blocked"
     votes = f"{info['votes']} of {info['expected']} expected, this node has {info['node_votes']}"
@@ -200,7 +201,8 @@ def _describe_role(status: Status, names: dict[int, str]) -> str:
 
 
 def _describe_config(status: Status) -> str:
-    config, file = status["config"], status["file"]
+    config = status["config"]
+    file = status["file"]
     text = f"version {render.config_version(config)} is in force"
     if file["sha256"] != config["sha256"]:
         text += f", this node's file is version {render.config_version(file)}"

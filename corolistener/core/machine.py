@@ -343,7 +343,8 @@ class Core(Questions):
                 assert_never(event)
 
     def _on_config_changed(self, config: Config, reloaded: bool, now: Instant) -> None:
-        s, announced = self.state, admission.own_announcement(self.state)
+        s = self.state
+        announced = admission.own_announcement(self.state)
         old, s.config = s.config, config
         view_changes.shorten_lease(s, config.timing.lease_ms)
         service_limits.lower_limit(s)

@@ -22,7 +22,9 @@ DEVICE_MOST = 15
 
 AGENTS = "/usr/sbin"
 NETWORK_STORAGES = ("rbd", "iscsi")
-OFF, SQLITE, POSTGRESQL = "off", "sqlite:///", ("postgresql://", "postgresql+psycopg2://")
+OFF = "off"
+SQLITE = "sqlite:///"
+POSTGRESQL = ("postgresql://", "postgresql+psycopg2://")
 URI_FORM = re.compile(r"[a-z][a-z0-9+.-]*://\S*")
 JOINED = re.compile("[,; ]/")
 """Matches the place in a path where a second path seems to begin."""
@@ -339,7 +341,8 @@ def parse_max_lag(text: str) -> MaxLag:
     if text == "off":
         return MaxLag()
     found = re.fullmatch(r"([0-9]{1,15}) ?([A-Za-z]*)", text)
-    (times, sizes), unit = LAG_UNITS, found[2] if found else "?"
+    (times, sizes) = LAG_UNITS
+    unit = found[2] if found else "?"
     if found and unit in times and int(found[1]) * times[unit] <= 3_600_000:
         return MaxLag(ms=int(found[1]) * times[unit])
     if found and unit in sizes:

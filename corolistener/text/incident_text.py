@@ -21,11 +21,9 @@ NONE = "no incident is recorded"
 
 def describe_failure(failure: answers.Failure, names: dict[int, str]) -> str:
     """Return the description of a failure on a node that stayed a member."""
-    kind, what, (node, *others) = (
-        failure["kind"],
-        failure["what"],
-        (vm_text.node_name(names, each) for each in failure["nodes"]),
-    )
+    kind = failure["kind"]
+    what = failure["what"]
+    (node, *others) = (vm_text.node_name(names, each) for each in failure["nodes"])
     if kind == CRASHED:
         return f"crash of {what} on {node}"
     if kind == DUTY:
@@ -181,9 +179,12 @@ def _timeline_lines(steps: list[answers.TimelineEntry], names: dict[int, str]) -
     warning with each log code also shows the meaning of the code.
     """
     lines: list[tuple[answers.TimelineEntry, list[int], str]] = []
-    of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
+    of_text = dict[str, int]()
+    of_node = dict[int, int]()
+    explained = set[str]()
     for step in steps:
-        text, node = format_log_line(step, names), step["node"]
+        text = format_log_line(step, names)
+        node = step["node"]
         at = of_text.get(text, -1)
         if at <= of_node.get(node, -1) or step["ms"] > lines[at][0]["ms"] + SAME_MS:
             at = of_text[text] = len(lines)

@@ -361,7 +361,8 @@ class Progress:
     """Prints each progress report of a corosync.conf transaction as one line."""
 
     def __init__(self, names: Mapping[int, str]) -> None:
-        self._names, self._stored = names, 0
+        self._names = names
+        self._stored = 0
 
     def __call__(self, progress: dict[str, Any]) -> None:
         print(self.format_report(progress), flush=True)

@@ -71,7 +71,8 @@ def describe_vm_eligibility(node: NodeFacts) -> str:
 
 
 def fence_confirm_advice(node: int, names: dict[int, str]) -> str:
-    name, word = vm_text.node_name(names, node), commands.node_argument(node, names)
+    name = vm_text.node_name(names, node)
+    word = commands.node_argument(node, names)
     return f"if you are certain that {name} is off, `corolistener fence --confirm {word}` confirms that"
 
 

@@ -67,7 +67,9 @@ TYPES: dict[int, type[messages.Message]] = {
     151: drill.DrillEcho,
     160: mirrors.MirrorReport,
 }
-PROPOSED, FORWARDED, PART = 7, 21, 30
+PROPOSED = 7
+FORWARDED = 21
+PART = 30
 HIDDEN = 201
 """The type of a message that contains another type and its body (`hide`)."""
 HIDDEN_BY_PREVIOUS = 200

@@ -17,7 +17,10 @@ from corolistener.errors import CorolistenerError
 from corolistener.host.threads import start_thread
 from corolistener.settings.schema import Settings
 
-OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
+OK = "ok"
+NOTE = "note"
+WARNING = "warning"
+ERROR = "error"
 """The levels of findings. A note is only information. A warning means that something works, but is probably a mistake."""
 UNCHECKED = "unchecked"
 T = TypeVar("T")
@@ -116,7 +119,8 @@ def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
 
     The checks that get no answer share one last finding, unless their silence is an error.
     """
-    began, unchecked = time.monotonic(), list[str]()
+    began = time.monotonic()
+    unchecked = list[str]()
     for check, result in [(check, start_thread(partial(_run_check, check, found))) for check in checks]:
         try:
             yield from wait_for_result(result, check.asks, began + check.more_s)

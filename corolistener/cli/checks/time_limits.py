@@ -8,7 +8,8 @@ from typing import TypeVar
 
 from corolistener.cli.common.printing import make_printable, unfiltered_stream
 
-IDLE_S, MOST_S = 10.0, 300.0
+IDLE_S = 10.0
+MOST_S = 300.0
 SPIN_S = 0.04
 """The processor time that measures the load. It spans several time slices."""
 REMOTE_SHARE = 0.1
@@ -19,7 +20,8 @@ T = TypeVar("T")
 @functools.cache
 def local_timeout_s() -> float:
     """Return how long a disk, a program or a daemon of this machine may take. Call it before any thread starts."""
-    began, used = time.monotonic(), time.thread_time()
+    began = time.monotonic()
+    used = time.thread_time()
     while time.thread_time() < used + SPIN_S:
         pass
     return min(IDLE_S * (time.monotonic() - began) / SPIN_S, MOST_S)
@@ -40,7 +42,8 @@ def wait_for_result(result: Future[T], what: str, began: float) -> T:
 
     Meanwhile, a terminal shows `what` the command waits for.
     """
-    end, shown = began + local_timeout_s(), False
+    end = began + local_timeout_s()
+    shown = False
     while not wait([result], min(PROGRESS_S, max(0.0, end - time.monotonic()))).done and time.monotonic() < end:
         if shown := sys.stderr is not None and sys.stderr.isatty():
             line = f"waiting for {make_printable(what):.50}, at most {end - time.monotonic():.0f} s more"

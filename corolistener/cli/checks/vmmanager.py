@@ -34,7 +34,8 @@ def check_integration(found: Found) -> Iterator[Finding]:
 
 
 def _check_relocation_settings(settings: Settings) -> Iterator[Finding]:
-    service, placed = settings.service, f'`placed = "{shipped_hook_path("placed")}"`'
+    service = settings.service
+    placed = f'`placed = "{shipped_hook_path("placed")}"`'
     if service.placed is None and service.relocate is None:
         mend = f"set {placed} in [service], and also `relocate` if VMmanager must choose the nodes"
         yield Finding(ERROR, TOPIC, f"both VMmanager and corolistener would relocate VMs: {mend}", settings.path)

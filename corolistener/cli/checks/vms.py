@@ -160,7 +160,8 @@ def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
 
     libvirt looks for hooks only at startup.
     """
-    hook, kind = libvirt_hook_path(found.settings), hypervisor_kind_of(found.settings.vms.uri)
+    hook = libvirt_hook_path(found.settings)
+    kind = hypervisor_kind_of(found.settings.vms.uri)
     if not os.access(hook, os.X_OK):
         harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"

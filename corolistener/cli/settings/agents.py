@@ -59,7 +59,8 @@ def _run_add(args: argparse.Namespace) -> int:
     given = {"timeout_s": args.timeout, "then": args.then, "group": args.group or None}
     given["options"] = _parse_agent_options(args.options) or None
     agent = {"nodes": nodes, "program": args.program} | {key: value for key, value in given.items() if value is not None}
-    made, names = _agent_from_table(agent), _fetch_nodelist_names(args.config)
+    made = _agent_from_table(agent)
+    names = _fetch_nodelist_names(args.config)
     remarks = agent_vetting.validate_agent(made, names)
 
     def with_agent_added(base: Version) -> str:

@@ -75,7 +75,8 @@ def _run_show(args: argparse.Namespace) -> int:
     if args.json:
         listed = redaction.fence_agents_in(found.tables)
         agents: list[object] = [each | {"options": redaction.mask_agent_options(each.get("options", {}))} for each in listed]
-        values, nodes = redaction.mask_secrets(redaction.flatten_tables(found.tables)), state["nodes"] if state else []
+        values = redaction.mask_secrets(redaction.flatten_tables(found.tables))
+        nodes = state["nodes"] if state else []
         shown = ShownSettings(version=found.id.version, origin=found.origin, values=values, agents=agents, nodes=nodes)
         print(json.dumps(shown, indent=2))
         return 0
@@ -113,7 +114,8 @@ def _lines_with_values(version: Version) -> list[tuple[str, object]]:
 def _run_get(args: argparse.Namespace) -> int:
     _require_key_type(args.key)
     changing.read_version(args.config)  # a user who cannot read the shared settings would get the default
-    settings, (table, key) = session.load_settings(args.config), args.key.split(".")
+    settings = session.load_settings(args.config)
+    (table, key) = args.key.split(".")
     value = getattr(getattr(settings, table), key)
     if value is None:
         complain(f"{args.key} is not set")
@@ -128,9 +130,11 @@ def _run_diff(args: argparse.Namespace) -> int:
     present = changing.read_version(args.config)
     if args.other is None or re.fullmatch("[0-9]{1,15}", args.other):
         since = max(present.id.version - 1, 0) if args.other is None else int(args.other)
-        old, new = _lines_with_values(changing.read_version(args.config, since)), _lines_with_values(present)
+        old = _lines_with_values(changing.read_version(args.config, since))
+        new = _lines_with_values(present)
     else:
-        old, new = _lines_with_values(present), _lines_with_values(_read_settings_file(args.other))
+        old = _lines_with_values(present)
+        new = _lines_with_values(_read_settings_file(args.other))
     changes = [*((each[0], "-") for each in old if each not in new), *((each[0], "+") for each in new if each not in old)]
     for line, sign in sorted(changes, key=lambda each: each[0].split()[0]):
         print(sign, line)
@@ -225,7 +229,8 @@ def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
 
 def _warn_of_former_service(config: str | None, before: Version) -> None:
     """Warn if another service is now watched. As after a reload, the daemon does not stop the former service."""
-    old, new = redaction.flatten_tables(before.tables), redaction.flatten_tables(changing.read_version(config).tables)
+    old = redaction.flatten_tables(before.tables)
+    new = redaction.flatten_tables(changing.read_version(config).tables)
     for key in SERVICE:
         if old.get(key, NO_SERVICE) not in (NO_SERVICE, new.get(key)):
             complain(f"{old[key]} is no longer controlled: if it still runs on the master, stop it there")

@@ -26,8 +26,10 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.stay and args.state == "on":
         raise RequestRefused("bad-request", "--stay belongs to `maintenance NODE off` and to `drain`: `on` moves no VM")
-    node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
-    name, on = vm_text.node_name(names, node), args.state == "on"
+    node = session.resolve_node(args.config, args.node, lost=True)
+    names = session.fetch_node_names(args.config)
+    name = vm_text.node_name(names, node)
+    on = args.state == "on"
     wanted = {"node": node, "on": on, "drain": False, "overcommit": args.overcommit, "stay": args.stay}
     waiting.print_warning(session.request(args.config, "maintenance", wanted))
 

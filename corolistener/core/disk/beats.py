@@ -32,11 +32,13 @@ UNKNOWN = "unknown"
 
 def start_beat_if_due(s: DiskScope, now: Instant) -> None:
     """Begin the next beat if it is due. The first beat of a process only reads."""
-    config, disk = s.config.disk, s.disk
+    config = s.config.disk
+    disk = s.disk
     if config is None or s.mode is Mode.LEFT or s.guard.detached or s.guard.diskless:
         return
     if disk.ticket is None and now >= disk.beat_at:
-        disk.ticket, disk.began = s.out.new_ticket(Owner.DISK), now
+        disk.ticket = s.out.new_ticket(Owner.DISK)
+        disk.began = now
         disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
         disk.sequence = disk.sequence + 1 if is_own_life_on_disk(s) else 1
         disk.writing = _build_own_cell(s, now) if disk.life else None
@@ -128,7 +130,8 @@ def _request_cells_to_write(s: DiskScope) -> tuple[Mail, ...]:
 
 def on_beat_finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take in the result of a beat."""
-    disk, reading = s.disk, outcome.disk
+    disk = s.disk
+    reading = outcome.disk
     disk.ticket = None
     if outcome.result is not Result.DONE or reading is None:
         _record_failure(s, outcome.why or outcome.result.value)
@@ -161,16 +164,19 @@ def _is_foreign_disk(s: DiskScope, reading: Reading) -> bool:
 
 
 def _record_reading(s: DiskScope, reading: Reading, now: Instant) -> None:
-    disk, ours = s.disk, cluster_id(s)
+    disk = s.disk
+    ours = cluster_id(s)
     cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
     if disk.why or (now >= disk.began + overdue_after_ms(s) and disk.took_ms < overdue_after_ms(s)):
         disk.back_at = now
     disk.before, disk.cells = disk.cells, cells
     disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
-    disk.mail, disk.file = {mail.node: mail for mail in reading.mail}, reading.file
+    disk.mail = {mail.node: mail for mail in reading.mail}
+    disk.file = reading.file
     for node, cell in cells.items():
         if cell.rank > disk.ranks.setdefault(node, cell.rank) or _moves_after_reformat(disk.before.get(node), cell):
-            disk.ranks[node], disk.moved[node] = cell.rank, now
+            disk.ranks[node] = cell.rank
+            disk.moved[node] = now
     _record_takeover_signs(s, now)
 
 
@@ -212,9 +218,11 @@ def _is_other_quorum_ruled_out(s: DiskScope, now: Instant) -> bool:
 
 def _verify_own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
-    disk, own = s.disk, s.disk.cells.get(s.me)
+    disk = s.disk
+    own = s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
-        disk.read_at, disk.took_ms = disk.began, now - disk.began
+        disk.read_at = disk.began
+        disk.took_ms = now - disk.began
         # half, so that a beat near the limit does not flap
         if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
             if disk.is_loss_logged or disk.slow:
@@ -232,7 +240,8 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
         s.arbiter.inherit_claim(own.claim if own is not None else None)
     later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
     if later > disk.life:
-        disk.life, disk.sequence = later, 0
+        disk.life = later
+        disk.sequence = 0
 
 
 def _record_failure(s: DiskScope, why: str) -> None:

@@ -32,14 +32,16 @@ class Promise:
         if leased:
             self.since = None
         if admitted:
-            self.token, self.admitted = "", True
+            self.token = ""
+            self.admitted = True
 
     def inherit(self, token: str) -> None:
         """Take over the promise of a former process. It only binds: no VM is given up for it."""
         self.token = self.token or ("" if self.admitted else token)
 
     def give(self, token: str, now: Instant) -> None:
-        self.token, self.kept = token, False
+        self.token = token
+        self.kept = False
         self.since = now if self.since is None else self.since
 
     def set_kept(self, kept: bool) -> bool:
@@ -162,7 +164,8 @@ class DiskState:
 
     def speed_up_beats(self, now: Instant, for_ms: int) -> None:
         """Beat at once, and quickly for the next `for_ms`, because another node waits or may be about to write."""
-        self.beat_at, self.hurry_until = now, Instant(now + for_ms)
+        self.beat_at = now
+        self.hurry_until = Instant(now + for_ms)
 
     def set_poison_requests(self, requests: dict[NodeId, Mail] | None) -> None:
         """Set the poison requests that the request cells must hold; None if this node must not write them."""

@@ -81,7 +81,9 @@ def next_deadlines(s: FencingScope) -> list[Instant]:
 
 
 def fence_lost_nodes(s: FencingScope, now: Instant) -> None:
-    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
+    vms = s.config.vms
+    fencing = s.fencing
+    ledger = s.replica.ledger
     if ProofKind.AGENT not in vms.proofs:
         return
     fencing.requested -= {
@@ -102,7 +104,9 @@ def _nodes_to_fence(s: FencingScope) -> list[NodeId]:
 
     An agent that has failed its drill may switch another machine off.
     """
-    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
+    vms = s.config.vms
+    fencing = s.fencing
+    ledger = s.replica.ledger
     gone = sorted({*proofs.nodes_needing_proof(s), *fencing.requested})
     gone = [node for node in gone if not drill_results.has_failed(ledger, node, drill_results.AGENT)]
     return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proof_about(n) is None]
@@ -110,14 +114,17 @@ def _nodes_to_fence(s: FencingScope) -> list[NodeId]:
 
 def _advance_attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Check the result if the node's fence agent has succeeded. Otherwise run the agent when the next attempt is due."""
-    fencing, ledger = s.fencing, s.replica.ledger
+    fencing = s.fencing
+    ledger = s.replica.ledger
     attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
     if attempt.done_at is not None:
         _accept_success_or_retry(s, node, attempt, now)
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None:
         if not schedule.is_agent_useful(s, node) or vm_witness.check_agents_must_wait(s, node, now):
             return
-        attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.new_ticket(Owner.AGENTS), False
+        attempt.boot = ledger.known[node].boot
+        attempt.ticket = s.out.new_ticket(Owner.AGENTS)
+        attempt.cancelled = False
         attempt.ordered = node in fencing.requested or node in s.drill.struck
         s.out.log(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.emit(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))

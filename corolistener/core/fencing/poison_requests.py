@@ -33,7 +33,8 @@ def send_and_check_requests(s: FencingScope, now: Instant) -> None:
     if not (decides and s.quorate and s.group.settled):
         s.disk.set_poison_requests(None)
         return
-    fencing, at = s.fencing, s.replica.version
+    fencing = s.fencing
+    at = s.replica.version
     for node in _nodes_to_ask(s, now):
         fencing.tokens[node] = new_token(s)
         s.out.log(NoteCode.POISON_SENT, node=node)
@@ -74,7 +75,8 @@ def new_token(s: FencingScope) -> str:
 
 def is_answered(s: FencingScope, mail: Mail) -> bool:
     """Return True if one process of the node has answered this request in the last two readings."""
-    first, second = s.disk.before.get(mail.node), s.disk.cells.get(mail.node)
+    first = s.disk.before.get(mail.node)
+    second = s.disk.cells.get(mail.node)
     if first is None or second is None:
         return False
     return first.incarnation == second.incarnation and first.answered == second.answered == mail.token

@@ -158,7 +158,8 @@ def on_view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
 def on_farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
-    sender, peer = fact.node, s.group.peers.get(fact.node)
+    sender = fact.node
+    peer = s.group.peers.get(fact.node)
     if peer is None or not sync.does_farewell_count(s, sender):
         return
     if not member_reports.has_incoming_vm(s, sender) and _are_all_vms_suspended(s, sender, peer.inventory):

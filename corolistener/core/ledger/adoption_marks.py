@@ -38,7 +38,8 @@ def unstored_rows(s: LedgerScope, node: NodeId) -> list[Placed]:
 
     Only a version of the adoption's own term shows that the row is stored. A later term may have been opened without the row.
     """
-    rows, heard = s.replica.ledger.placements, s.replica.heard.get(node, Version())
+    rows = s.replica.ledger.placements
+    heard = s.replica.heard.get(node, Version())
     marks = ((rows[name], _adoption_mark(rows[name])) for name in s.replica.ledger.at.get(node, ()))
     return [row for row, at in marks if at is not None and not (_is_same_term(at, heard) and heard.index > at.index)]
 

@@ -122,7 +122,8 @@ class DefinitionStore:
             self._queue_for_writing(text)
         self._write_next_batch(out)
         if self.awaited and self.missing.isdisjoint(self.awaited):
-            self.awaited, self.ask_at = (), Instant(0)
+            self.awaited = ()
+            self.ask_at = Instant(0)
         return news
 
     def _queue_for_writing(self, message: Definition) -> None:
@@ -150,7 +151,8 @@ class DefinitionStore:
         keys, most = (together, WRITE_MOST) if together else (list(self.unwritten), 1)
         own = [] if self.to_multicast.isdisjoint(self.unwritten) else [key for key in keys if key in self.to_multicast]
         many = (own + [key for key in keys[:most] if key not in self.to_multicast])[:most]
-        ticket, texts = out.new_ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
+        ticket = out.new_ticket(Owner.DEFINITIONS)
+        texts = {key: self.unwritten.pop(key) for key in many}
         self.writing[ticket] = texts
         out.emit(KeepDefinitions(ticket, tuple(texts.values())))
 
@@ -256,7 +258,8 @@ class DefinitionStore:
         if not wanted or not others or now < self.ask_at:
             return
         self.asking = True
-        missing, self.ask_at = sorted(wanted), Instant(now + ASK_AGAIN_MS)
+        missing = sorted(wanted)
+        self.ask_at = Instant(now + ASK_AGAIN_MS)
         turn, self.asked = self.asked, self.asked + 1
         whom = wanted[missing[0]] if turn % 2 == 0 and wanted[missing[0]] in others else others[turn // 2 % len(others)]
         self.awaited = tuple(missing[:ASK_MOST]) if len(missing) > ASK_MOST else ()

@@ -47,10 +47,12 @@ def on_recover_order(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
 
     The order is void if the view has changed since the operator gave it.
     """
-    replica, ledger = s.replica, s.replica.ledger
+    replica = s.replica
+    ledger = s.replica.ledger
     if (message.ring, message.members) != (s.group.ring, s.group.present) or not s.group.settled:
         return ()
-    replica.recovery, replica.trusted = message, True
+    replica.recovery = message
+    replica.trusted = True
     versions = witnesses.member_versions(s)
     if s.me != max(sorted(versions), key=versions.__getitem__):
         return ()

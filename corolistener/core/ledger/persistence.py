@@ -23,7 +23,8 @@ def start_write_if_due(s: LedgerScope, now: Instant) -> None:
         return
     ticket = s.out.new_ticket(Owner.REPLICA)
     replica.writing = ticket, replica.version
-    rows, heard = Rows.merge(replica.unwritten), tuple(replica.heard.items())
+    rows = Rows.merge(replica.unwritten)
+    heard = tuple(replica.heard.items())
     s.out.emit(Record(ticket, replica.version, rows, replica.whole, heard))
     replica.clear_write_queue()
     replica.whole = False
@@ -54,7 +55,8 @@ def on_write_finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Ins
         return False
     (_, version), replica.writing = replica.writing, None
     if outcome.result is Result.DONE:
-        replica.stored, replica.failures = version, 0
+        replica.stored = version
+        replica.failures = 0
         replica.retest = False
         s.lease.make_heartbeat_due(now)  # the other members wait for the heartbeat that acknowledges this write
         return True

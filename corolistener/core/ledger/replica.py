@@ -106,7 +106,9 @@ class Replica:
     def close(self) -> None:
         """Close the replica, because the view has changed. It accepts no changes before the next term opens."""
         self.open = self.proposing = self.trusted = False
-        self.opening, self.recovery, self.committed = None, None, -1
+        self.opening = None
+        self.recovery = None
+        self.committed = -1
         self.acks.clear()
         self.changed.clear()
 

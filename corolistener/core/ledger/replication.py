@@ -38,7 +38,8 @@ def on_ledger_recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.unshelved.update(s.replica.ledger.placements)
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
-    s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
+    s.replica.heard = dict(event.heard)
+    s.replica.doubt = event.doubt
     s.replica.removed_from = s.local_file.file if event.removed else None
     s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
     sync.refresh_out_of_sync_nodes(s)
@@ -95,7 +96,9 @@ def advance_committed_index(s: LedgerScope) -> None:
     replica = s.replica
     if not replica.open:
         return
-    version, least = replica.version, replica.committed  # acknowledgements up to this index cannot advance the committed index
+    # acknowledgements up to this index cannot advance the committed index
+    version = replica.version
+    least = replica.committed
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and is_same_term(ack, version)]
     if not acks or not can_commit(s, {node for _, node in acks}):
         return
@@ -127,7 +130,8 @@ def on_corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
 
 def on_messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
     """Allow a lost `Term` or `Append` to be sent again, and send lost definitions again."""
-    s.replica.opening, s.replica.proposing = None, False
+    s.replica.opening = None
+    s.replica.proposing = False
     s.definitions.requeue_in_flight()
 
 
@@ -180,7 +184,8 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     order = forced_recovery.pop_order_for_term(s, message)
     if replica.open:  # the missing nodes have left the view, but not the ring
         replica.close()
-    base, seq = message.base, forced_recovery.next_term_seq(s, message.base, order)
+    base = message.base
+    seq = forced_recovery.next_term_seq(s, message.base, order)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:
         replica.apply_rows(message.rows, whole=True)
@@ -197,14 +202,16 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     replica.apply_rows(wishes.renewals_for_new_term(s, base))
     sync.refresh_out_of_sync_nodes(s)
     if replica.doubt:
-        replica.doubt, replica.whole = "", True
+        replica.doubt = ""
+        replica.whole = True
         replica.removed_from = None
         replica.clear_write_queue()
         replica.queue_for_writing(replica.ledger.all_rows())
     replica.open = True
     s.out.told.pop("ledger-waits", None)
     advance_committed_index(s)
-    owner, owned = replica.ledger.cluster, replica.ledger.owned
+    owner = replica.ledger.cluster
+    owned = replica.ledger.owned
     s.group.on_ledger_opened(replica.version, owner, owned)
     s.out.log(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
@@ -307,7 +314,8 @@ def maintain_replica(s: LedgerScope, now: Instant) -> None:
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     """Send VM definitions to the members, and request the missing definitions that ledger rows refer to."""
-    definitions, rows = s.definitions, s.replica.ledger.placements
+    definitions = s.definitions
+    rows = s.replica.ledger.placements
     if not s.group.settled:
         return
     definitions.send_and_retry_writes(now, s.out)
@@ -334,7 +342,8 @@ def _request_definitions(s: LedgerScope, now: Instant) -> None:
 
 
 def _open_term_if_due(s: LedgerScope, now: Instant) -> None:
-    replica, group = s.replica, s.group
+    replica = s.replica
+    group = s.group
     if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
     if (
@@ -358,7 +367,8 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
 
     The term takes out of sync the nodes about which `proven` has a proof, and the `held` nodes.
     """
-    replica, whole = s.replica, _member_ledgers_differ(s, witnesses.member_versions(s))
+    replica = s.replica
+    whole = _member_ledgers_differ(s, witnesses.member_versions(s))
     replica.opening = s.group.epoch
     rows = _with_cluster_owner(s, replica.ledger.all_rows(), s.config.incarnation) if whole else EMPTY
     abstaining = held or abstention.members_to_take_out(s, can_commit, intersects_every_quorum)

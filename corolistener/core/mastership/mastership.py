@@ -221,7 +221,8 @@ def reconcile_duties(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
-    clear, addressed = s.role.acting and is_service_stopped_elsewhere(s, now), s.config.cloud is not None
+    clear = s.role.acting and is_service_stopped_elsewhere(s, now)
+    addressed = s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.may_be_held:
         # stop the service even if it never started: that also stops the primary database
         s.duties.service.force_release_again()
@@ -284,7 +285,8 @@ def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instan
             reason = Reason.ADOPTED if duty.found else Reason.RESTORED if had_before else Reason.ELECTED
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
-        ports, replicas = s.local_file.cluster.ports, standby.other_replica_addresses(s)
+        ports = s.local_file.cluster.ports
+        replicas = standby.other_replica_addresses(s)
         known = database.begin_promotion_attempt(s, now) if duty is s.duties.database else ""
         action = duty_actions.acquire_action(
             duty, ticket, until, reason, cloud, ports, former, replicas, standby.lacks_needed_replica(s), known

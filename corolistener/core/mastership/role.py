@@ -78,7 +78,8 @@ class Problem:
             self.since = now
         if found and (self.why or not self.looked):
             self.why = found
-        self.looked, self.found = True, found
+        self.looked = True
+        self.found = found
 
 
 @dataclass(slots=True)
@@ -135,14 +136,16 @@ class Standby:
     def begin_check(self, primary: NodeId, ticket: Ticket) -> Ticket:
         if primary != self.primary:
             self.failures = 0
-        self.primary, self.ticket = primary, ticket
+        self.primary = primary
+        self.ticket = ticket
         return ticket
 
     def record_outcome(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         """Record the outcome. A failed action is retried with exponential back-off."""
         self.ticket = None
         if outcome.result is Result.DONE:
-            self.failures, self.again_at = 0, Instant(now + FOLLOWS_MS)
+            self.failures = 0
+            self.again_at = Instant(now + FOLLOWS_MS)
             self.doubted_at = Instant(now + timing.retry_delay_ms(4))
         elif outcome.result is Result.SUPERSEDED:
             self.again_at = now
@@ -152,7 +155,8 @@ class Standby:
 
     def check_at_once(self, now: Instant) -> None:
         """Check at once, because there is a new primary."""
-        self.failures, self.again_at = 0, now
+        self.failures = 0
+        self.again_at = now
 
     def check_sooner(self) -> None:
         """Shorten the time after a successful check, because the server does not stream well. A back-off stays."""
@@ -202,7 +206,9 @@ class Locations:
 
     def forget_known(self) -> None:
         """Make the next call pass all VMs."""
-        self.known, self.compared, self.refresh_at = {}, None, Instant(0)
+        self.known = {}
+        self.compared = None
+        self.refresh_at = Instant(0)
 
 
 @dataclass(slots=True)

@@ -154,7 +154,8 @@ class Group:
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_state_exchange(self, now: Instant) -> None:
-        self.open, self.round_since = True, now
+        self.open = True
+        self.round_since = now
         self.spoke.clear()
         self.said.clear()
 
@@ -173,7 +174,10 @@ class Group:
     def apply_ring_change(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
-        self.ring, self.ring_nodes, self.ring_wall_s, self.ring_since = event.ring, event.nodes, event.wall_s, now
+        self.ring = event.ring
+        self.ring_nodes = event.nodes
+        self.ring_wall_s = event.wall_s
+        self.ring_since = now
         self._reset_for_new_membership()
         self.down.clear()
         lost = self._remove_lost_nodes(node for node in {*self.peers, *self.pending} if node not in event.nodes)
@@ -372,7 +376,8 @@ class Group:
         self.declared.clear()
         self.rebooting = {node: at for node, at in self.rebooting.items() if node not in self.peers}
         self.epoch = formed.epoch
-        self.formed_once, self.recovery = True, max(self.recovery, formed.recovery)
+        self.formed_once = True
+        self.recovery = max(self.recovery, formed.recovery)
         return formed
 
     def overdue_nodes(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
@@ -403,10 +408,13 @@ class Group:
 
     def on_corosync_lost(self) -> None:
         """Clear the ring, the group, the round and the view, because corosync is gone."""
-        self.ring, self.ring_nodes, self.members = NO_RING, (), ()
+        self.ring = NO_RING
+        self.ring_nodes = ()
+        self.members = ()
         self.hung.clear()
         self.refused.clear()
-        self.open, self.sent = False, None
+        self.open = False
+        self.sent = None
         self._reset_for_new_membership()
         self.down.clear()
         self.said.clear()

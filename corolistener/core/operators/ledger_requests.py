@@ -35,14 +35,16 @@ def on_request(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     match event:
         case ConfirmAsked(_, node, by):
             known = proofs.announcement_of(s, node)
-            why, message = _why_confirm_is_refused(s, node), Confirm(node, known.boot, by)
+            why = _why_confirm_is_refused(s, node)
+            message = Confirm(node, known.boot, by)
             since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
             delay_ms = max(0, since + ByOperator().evidence_delay_ms(known) - now)
         case AlarmAsked():
             message = _alarm_message(event)
             why = _why_arming_is_refused(s, message, now) if event.by else _why_panic_is_refused(s, message)
         case LedgerAsked(_, by):
-            why, message = _why_opening_is_refused(s, now), OpenLedger(s.group.ring, by)
+            why = _why_opening_is_refused(s, now)
+            message = OpenLedger(s.group.ring, by)
         case RecoveryAsked():
             why, message = lost_majority.build_recover_order(s, event, now)
         case _:

@@ -47,7 +47,8 @@ class Prospect:
 
 def preview_recovery(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
     """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
-    found, ledger = witnesses.member_versions(s, trusted=True), s.replica.ledger
+    found = witnesses.member_versions(s, trusted=True)
+    ledger = s.replica.ledger
     version = max(found.values(), default=Version())
     delay_ms = max((ByOperator().evidence_delay_ms(proofs.announcement_of(s, node)) for node in nodes), default=0)
     refusal = _why_not_ready(s) or _why_wrongly_named(s, nodes, alive, now) or _why_recovery_is_needless(s, nodes)
@@ -66,7 +67,8 @@ def build_recover_order(s: OperatorsScope, event: RecoveryAsked, now: Instant) -
     """Return why the request is refused, or '', and the message that carries it out."""
     found = preview_recovery(s, event.nodes, event.alive, now)
     early = f"the ring has just changed: try again in {-(-found.wait_ms // 1000)} s" if found.wait_ms else ""
-    wall_s, highest = min(event.wall_s, RECOVERY_MOST), s.changes.highest_version
+    wall_s = min(event.wall_s, RECOVERY_MOST)
+    highest = s.changes.highest_version
     file = wall_s if wall_s > highest else highest + FILE_STEP
     return found.refusal or early, Recover(s.group.ring, found.members, event.nodes, event.by, wall_s, file)
 

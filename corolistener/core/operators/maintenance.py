@@ -19,7 +19,8 @@ from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
 
 def decide_request(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: Admission) -> Rows:
     """Return the change that begins or ends the maintenance of a node. Raises Refusal."""
-    node, peer = request.node, s.group.peers.get(request.node)
+    node = request.node
+    peer = s.group.peers.get(request.node)
     if s.nodelist_entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
     if request.leaving and peer is None:

@@ -26,7 +26,8 @@ def begin_requested_move(
     `live` is about the named VM. The others always migrate live, because the operator has not asked for their restart.
     `by_user`: a user has begun this migration, and may have begun those of the others too.
     """
-    name, others = row.vm.name, inputs.together_vms_on_same_node(s, row)
+    name = row.vm.name
+    others = inputs.together_vms_on_same_node(s, row)
     taken = [each for each in others if not (by_user and _is_already_heading_to(s, each, to))]
     _require_movable(s, name, taken)
     if to:

@@ -34,7 +34,8 @@ from corolistener.ids import Instant, NodeId, VmName
 
 def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
     """A balance has ended when its agenda is gone. It is done if each VM is where the agenda wanted it."""
-    agenda, rows = agenda_of(s.replica.ledger), s.replica.ledger.placements
+    agenda = agenda_of(s.replica.ledger)
+    rows = s.replica.ledger.placements
     if not is_change_settled(s, each):
         return None
     if agenda.by:
@@ -54,7 +55,8 @@ def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -
 
 def maintenance_result(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
     """A maintenance is done when the ledger has it, and a drain when the VMs have left too."""
-    node, name = request.node, presence.node_name(s, request.node)
+    node = request.node
+    name = presence.node_name(s, request.node)
     found = s.replica.ledger.maintenance.get(node)
     if not is_change_settled(s, each):
         return None

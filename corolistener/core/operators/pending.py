@@ -16,7 +16,8 @@ class Refusal(Exception):
     """Raised only within this room to refuse an operator request. `code` is stable between versions; the text may change."""
 
     def __init__(self, code: str, why: str) -> None:
-        self.code, self.why = code, why
+        self.code = code
+        self.why = why
         super().__init__(why)
 
 

@@ -331,7 +331,8 @@ def _cancel_migration_result(s: OperatorsScope, each: Followed, row: Placed) -> 
 
 def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
     """Return why a VM is not going to run, or None. The planner is asked what the master asks it (core/recovery)."""
-    name, where = row.vm.name, presence.node_name(s, row.node)
+    name = row.vm.name
+    where = presence.node_name(s, row.node)
     if not row.on:
         return f"{name} was shut down meanwhile"
     if wishes.goal_of(s, row) is Goal.STOP:
@@ -352,7 +353,8 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
 
 def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
     """Return the reason if the VM's node has given up, and no untried node can take the VM."""
-    peer, where = s.group.peers.get(row.node), presence.node_name(s, row.node)
+    peer = s.group.peers.get(row.node)
+    where = presence.node_name(s, row.node)
     for trouble in peer.inventory.troubles if peer is not None else ():
         if trouble.name != row.vm.name or row.generation not in (trouble.given_up, trouble.elsewhere):
             continue

@@ -89,7 +89,9 @@ def _blank_state_warning(s: OperatorsScope, row: Placed, request: StartRequest) 
 
 def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
-    name, where, here = row.vm.name, presence.node_name(s, row.node), presence.is_present(s, row.node)
+    name = row.vm.name
+    where = presence.node_name(s, row.node)
+    here = presence.is_present(s, row.node)
     if here and member_reports.instance_report(s, name, row.node) is not None:
         return row
     away = request.node not in (NodeId(0), row.node)
@@ -98,7 +100,8 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
     if request.force:
         return _row_for_forced_start(s, row, request)
     if here and name in s.group.peers[row.node].inventory.saved:
-        use, discard = commands.virsh_command("start", name), commands.virsh_command("managedsave-remove", name)
+        use = commands.virsh_command("start", name)
+        discard = commands.virsh_command("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
     code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
@@ -123,7 +126,8 @@ def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
 
 
 def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
-    name, instance = row.vm.name, member_reports.instance_report(s, row.vm.name, row.node)
+    name = row.vm.name
+    instance = member_reports.instance_report(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
         return replace(row, tried=())  # the node would destroy an instance of an older generation
@@ -162,7 +166,8 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
 
 def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
-    name, lost = anew.vm.name, presence.node_name(s, anew.node)
+    name = anew.vm.name
+    lost = presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
             mend = f"`{commands.vm_command('start --on NODE', name)}` starts it"

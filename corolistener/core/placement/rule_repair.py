@@ -82,9 +82,11 @@ def _search_shorter_way(board: Board, best: tuple[int, int], work: int) -> Way:
             continue
         at = _switch_board_to_way(board, at, way)
         if (board.broken, cost) < best:
-            best, found = (board.broken, cost), way
+            best = (board.broken, cost)
+            found = way
         for part, to in _possible_moves(board):
-            after, total = (*state[:part], to, *state[part + 1 :]), cost + len(board.vms_to_move(part, to))
+            after = (*state[:part], to, *state[part + 1 :])
+            total = cost + len(board.vms_to_move(part, to))
             if total < costs.get(after, total + 1):
                 costs[after] = total
                 heappush(queue, (total, next(turn), after, (*way, (part, to))))

@@ -116,7 +116,8 @@ def _apply_inventory(draft: Draft, node: NodeId, peer: Peer) -> None:
 
 
 def _apply_instance_report(draft: Draft, node: NodeId, report: Report) -> None:
-    row, name = draft.row_of(report.vm), report.vm.name
+    row = draft.row_of(report.vm)
+    name = report.vm.name
     if name in draft.forgotten:
         return
     if row is None or row.vm.name in draft.nodes:
@@ -217,7 +218,8 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
     A VM is not adopted while its node reports a name conflict, because that node would let the VM run without a lease. The node
     reports again after it has stored the removal of the other VM.
     """
-    s, name = draft.s, report.vm.name
+    s = draft.s
+    name = report.vm.name
     if row is None and (other := draft.row_by_name(name)) is not None:
         _resolve_name_conflict(draft, node, report, other)
     elif row is None and adoption_marks.may_keep_removed_row(s, node, name):
@@ -249,7 +251,8 @@ def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> N
     If the report comes from the VM's own node, rename the ledger row. If the VM runs under the new name on another node, that
     is a second instance, so freeze the row.
     """
-    s, name = draft.s, report.vm.name
+    s = draft.s
+    name = report.vm.name
     if row.to or row.frozen or report.state is None:
         return
     if node == row.node and draft.row_by_name(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
@@ -269,7 +272,8 @@ def _row_updated_from_report(
     if node not in row.holders:
         return row
     row = adoption_marks.without_adoption_mark(row) if report.generation else row
-    on, vm = row.on or begins, row.vm
+    on = row.on or begins
+    vm = row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
     if report.vm != row.vm and node == row.node and not _may_report_be_outdated(row, node, report):

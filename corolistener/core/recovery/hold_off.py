@@ -64,12 +64,14 @@ def restart_hold_off_on_change(s: RecoveryScope, halted: bool, now: Instant) -> 
         without_disk=tuple(s.disk.apart),
     )
     if pacing.members.update_if_changed(key):
-        pacing.calm_since, pacing.waived = now, False
+        pacing.calm_since = now
+        pacing.waived = False
 
 
 def on_nodes_lost(s: RecoveryScope, fact: NodesLost, now: Instant) -> None:
     """Count the losses of each node. Every member counts, because a node that keeps failing may be the master."""
-    losses, forgotten_ms = s.planning.pacing.losses, s.config.vms.voluntary.hold_off_ms << (DOUBLINGS_MOST + 1)
+    losses = s.planning.pacing.losses
+    forgotten_ms = s.config.vms.voluntary.hold_off_ms << (DOUBLINGS_MOST + 1)
     for node in fact.nodes:
         count, until = losses.get(node, (0, now))
         losses[node] = count + 1 if now < until else 1, Instant(now + forgotten_ms)
@@ -85,7 +87,8 @@ def hold_off_ends_at(s: RecoveryScope) -> Instant:
 
 def why_not_calm(s: RecoveryScope) -> str:
     """Return why no voluntary move may begin now, or ''. The hold-off and a panic are not part of the answer."""
-    ledger, group = s.replica.ledger, s.group
+    ledger = s.replica.ledger
+    group = s.group
     quarantined = any(group.peers[node].disallowed for node in group.present)
     if not group.has_view or not group.settled or group.pending or quarantined:
         return "the members are changing"

@@ -424,7 +424,8 @@ def choose_other_node(s: RecoveryScope, row: Placed, live: bool, companions: Seq
 
 def _plan_drain_moves(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. VMs whose last move failed come last, one at a time."""
-    rows, failed = {row.vm.name: row for row in waiting}, s.planning.failed_to
+    rows = {row.vm.name: row for row in waiting}
+    failed = s.planning.failed_to
     if fresh := [row for row in waiting if row.vm.name not in failed]:
         planned = inputs.choose_nodes(s, fresh, {row.node for row in fresh}, live=True)
         if found := _begin_planned_moves(s, planned, rows, room, now):

@@ -56,7 +56,8 @@ def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Ins
 
 def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
     """Return the row that starts a given-up VM on another node, or again on its own after a back-off; None to wait."""
-    tried, generation = (*row.tried, row.node), row.generation + 1
+    tried = (*row.tried, row.node)
+    generation = row.generation + 1
     planned = inputs.choose_nodes(s, [row], tried)
     if planned.placements:
         to = choices.log_chosen_node(s.out, planned.placements[0], "given-up")

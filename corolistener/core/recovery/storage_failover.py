@@ -33,7 +33,8 @@ def _begin_moves_off_node(s: RecoveryScope, node: NodeId, now: Instant) -> dict[
 
 def _must_move_now(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether the VM must move now. A VM without an instance has no memory to lose, so it waits less."""
-    report, limit_ms = member_reports.instance_report(s, row.vm.name, row.node), s.config.vms.storage_ms
+    report = member_reports.instance_report(s, row.vm.name, row.node)
+    limit_ms = s.config.vms.storage_ms
     if row.to or row.frozen or (report is not None and (report.unmanaged or report.pause == Pause.USER.value)):
         return False
     if wishes.goal_of(s, row) is Goal.STOP:
@@ -57,7 +58,8 @@ def _may_migrate_live(s: RecoveryScope, row: Placed) -> bool:
 def _plan_and_begin_moves(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: bool) -> dict[VmName, Placed]:
     if not rows or most <= 0:
         return {}
-    planned, named = inputs.choose_nodes(s, rows, {node}, live), {row.vm.name: row for row in rows}
+    planned = inputs.choose_nodes(s, rows, {node}, live)
+    named = {row.vm.name: row for row in rows}
     for each in planned.owed:
         why = f"its storage has failed; elsewhere: {inputs.format_refusals(each.refusals)}"
         s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)

@@ -39,7 +39,8 @@ OVERCOMMITS = "it would give up the room of [vms] tolerate"
 
 def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     """Return the next change of the ledger for voluntary moves. The master calls this when it has nothing else to change."""
-    ledger, pacing = s.replica.ledger, s.planning.pacing
+    ledger = s.replica.ledger
+    pacing = s.planning.pacing
     agenda = agenda_of(ledger)
     if agenda.begun:
         return EMPTY if any(name in ledger.moving for name, _ in agenda.moves[0].vms) else _retire_first_move(s, agenda, now)
@@ -135,7 +136,8 @@ def _resident_vms(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
 
 def _with_pacing_limits(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
     """Return the VM as an automatic plan sees it."""
-    name, pacing = row.vm.name, s.planning.pacing
+    name = row.vm.name
+    pacing = s.planning.pacing
     waits = name in pacing.back_off or row.later.marks.failures >= FAILURES_MOST
     return resident._replace(fixed=resident.fixed or waits, rests=resident.held or name in pacing.rests)
 
@@ -199,7 +201,9 @@ def _why_move_is_impossible(s: RecoveryScope, move: GroupMove) -> str:
 
 def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
     """Return the change that takes the first move off the agenda, and counts its failure if it was automatic."""
-    first, pacing, hold_off_ms = agenda.moves[0], s.planning.pacing, s.config.vms.voluntary.hold_off_ms
+    first = agenda.moves[0]
+    pacing = s.planning.pacing
+    hold_off_ms = s.config.vms.voluntary.hold_off_ms
     changed = []
     for name, source in first.vms:
         if (row := s.replica.ledger.placements.get(name)) is None:
@@ -248,7 +252,8 @@ def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_hel
 
 def accept_operator_agenda(s: RecoveryScope, agenda: Agenda) -> Rows:
     """Return the change that records an operator's agenda. It begins without a hold-off."""
-    s.planning.pacing.waived, s.planning.pacing.look_at = True, Instant(0)
+    s.planning.pacing.waived = True
+    s.planning.pacing.look_at = Instant(0)
     return Rows(
         placed=reset_failures_and_holds(s, {name for each in agenda.moves for name, _ in each.vms}, keep_held=True),
         extras=(agenda.to_row(),),

@@ -47,7 +47,8 @@ def arbiter_status(s: StatusScope, now: Instant) -> Arbiter | None:
         why = s.arbiter.refusal
         state = "refused" if why else "bidding"
     elif s.arbiter.won:
-        state, why = "won", ""
+        state = "won"
+        why = ""
     else:
         why = arbiter.why_not_ready_for_split(s)
         state = "not-ready" if why else "ready"

@@ -105,7 +105,8 @@ def why_ledger_waits(s: StatusScope) -> str:
 
 def find_bearable_losses(s: StatusScope, most: int, judge: Judge) -> Bearable:
     """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
-    left, kinds = WORK_MOST // max(1, len(s.group.present)), _group_interchangeable_members(s)
+    left = WORK_MOST // max(1, len(s.group.present))
+    kinds = _group_interchangeable_members(s)
     for count in range(1, most + 1):
         for lost in _distinct_loss_sets(kinds, count):
             if (left := left - 1) < 0:
@@ -129,7 +130,10 @@ def _provability_by_node(s: StatusScope) -> dict[NodeId, bool] | None:
 
 def _group_interchangeable_members(s: StatusScope) -> list[list[NodeId]]:
     """Group the members that `gaps` cannot tell apart."""
-    present, quorum, database, sure = s.group.present, s.quorum, database_status(s), _provability_by_node(s)
+    present = s.group.present
+    quorum = s.quorum
+    database = database_status(s)
+    sure = _provability_by_node(s)
     if sure is None:
         return [[each] for each in present]
     replicas = {each["node"] for each in database["replicas"]} if database is not None else set()
@@ -183,7 +187,8 @@ def survey_losses(s: StatusScope) -> list[Loss]:
 
 def keeps_quorum_without(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     """Return whether the other members would have a quorum. The device's vote counts only if each of them has it."""
-    rest, quorum = frozenset(s.group.present) - lost, s.quorum
+    rest = frozenset(s.group.present) - lost
+    quorum = s.quorum
     if s.arbitrated:
         return replace(
             quorum, left_out=arbiter.NOBODY if arbiter.why_not_ready_for_split(s) else arbiter.all_voters(s) - rest
@@ -228,7 +233,8 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
 
 
 def _cluster_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
-    found, rest = basic_gaps(s, lost, any_time), frozenset(s.group.present) - lost
+    found = basic_gaps(s, lost, any_time)
+    rest = frozenset(s.group.present) - lost
     if found:
         return found
     if s.replica.ledger.panic is not None:

@@ -28,7 +28,8 @@ def build_forecast(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> F
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
-    rows, plan = s.replica.ledger.placements, plan_for_loss_or_drain(s, nodes, drained)
+    rows = s.replica.ledger.placements
+    plan = plan_for_loss_or_drain(s, nodes, drained)
     if drained and (why := _why_cannot_drain(s, min(nodes))):
         plan = _plan_with_all_vms_refused(plan, why)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))

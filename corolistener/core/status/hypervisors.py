@@ -26,7 +26,8 @@ UNKNOWN: Capacity = {
 
 def describe_vm_hosts(s: StatusScope) -> list[Carrier]:
     """Return each node that is in the nodelist, may have VMs, is in maintenance, or holds up a half, sorted by id."""
-    used, count = Counter[NodeId](), Counter[NodeId]()
+    used = Counter[NodeId]()
+    count = Counter[NodeId]()
     for row in s.replica.ledger.placements.values():
         for node in row.holders if row.on else ():
             used[node] += row.vm.memory_kib
@@ -39,7 +40,8 @@ def describe_vm_hosts(s: StatusScope) -> list[Carrier]:
 
 
 def _describe_vm_host(s: StatusScope, node: NodeId, name: str, used_kib: int, vms: int) -> Carrier:
-    peer, row = s.group.peers.get(node), s.replica.ledger.maintenance.get(node)
+    peer = s.group.peers.get(node)
+    row = s.replica.ledger.maintenance.get(node)
     why = _why_takes_no_vms(s, node)
     return {
         "id": node,

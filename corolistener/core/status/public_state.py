@@ -25,7 +25,8 @@ class Outlook(NamedTuple):
 
 def outlook_for_clients(s: StatusScope, now: Instant, before: Outlook) -> Outlook:
     """Return the state for client programs. While a view forms, return the previous state, but report any loss of quorum."""
-    group, quorate = s.group, s.quorum.quorate
+    group = s.group
+    quorate = s.quorum.quorate
     if not group.joined:
         return Outlook(version=before.version)
     if not (group.settled and s.matched and s.me in group.peers):

@@ -71,7 +71,9 @@ class Situation:
 
 def current_situation(s: StatusScope, now: Instant) -> Situation:
     """Return the current situation."""
-    peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.is_valid(now), health.watched_duties(s)
+    peers = s.group.peers
+    leased = s.quorum.quorate and s.lease.is_valid(now)
+    watched = health.watched_duties(s)
     duties = _required_duties(s)
     unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
     return Situation(

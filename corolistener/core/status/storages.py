@@ -49,7 +49,8 @@ def failed_storages(s: StatusScope, most: int | None) -> list[FailedStorage]:
 
 def describe_storage_problem(s: StatusScope, row: Placed) -> str:
     """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
-    lost, where = storage.failures_affecting_vm(s, row.vm, row.node), presence.node_name(s, row.node)
+    lost = storage.failures_affecting_vm(s, row.vm, row.node)
+    where = presence.node_name(s, row.node)
     failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
     failed += [(each.storage, each.why) for each in storage.failures_on_node(s, row.node) if each.vm == row.vm.name]
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
@@ -70,10 +71,8 @@ def _describe_what_follows(s: StatusScope, row: Placed, where: str) -> str:
         return why and f"if its process does not end, switch {where} off and confirm that, because {why}"
     if not any(row.vm.storages <= each.storages for each in inputs.nodes_taking_vms(s, {row.node})):
         return "no member that reaches it takes VMs now"
-    limit_s, order = (
-        s.config.vms.storage_ms // 1000,
-        f"`{commands.vm_command('relocate', row.vm.name)}` restarts it elsewhere now",
-    )
+    limit_s = s.config.vms.storage_ms // 1000
+    order = f"`{commands.vm_command('relocate', row.vm.name)}` restarts it elsewhere now"
     if not limit_s or inputs.why_immovable(s, row):
         return order
     return f"it moves after {limit_s} s of that failure if another node has room, and {order}"

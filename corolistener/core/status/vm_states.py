@@ -22,7 +22,10 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms import boots
 from corolistener.ids import NodeId, VmName
 
-IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
+IN_DOUBT = "in-doubt"
+UNKEPT = "unkept"
+UNPLACED = "unplaced"
+BOUND = "bound"
 
 
 @dataclass(slots=True)
@@ -80,7 +83,8 @@ def survey_vms(s: StatusScope) -> Survey:
 
 def _plainly_running_vms(s: StatusScope, members: MemberReports) -> set[VmName]:
     """Return VMs that certainly run and are not notable. This shortcut saves most of a survey's time."""
-    found, running = set[VmName](), VmState.RUNNING
+    found = set[VmName]()
+    running = VmState.RUNNING
     shared = {storage for storage, nodes in members.storages.items() if nodes > 1}
     lacks = frozenset[str]().union(*members.lacks.values())
     for name, row in s.replica.ledger.placements.items():

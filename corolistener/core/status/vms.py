@@ -72,7 +72,8 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
     chosen = [name for name in found if name > selection.after]
     page = chosen[: selection.most]
     members = collect_member_reports(s, set(page)) if page else MemberReports()
-    first, broken = selection.names is None and not selection.after, rules.breaches_by_vm(s)
+    first = selection.names is None and not selection.after
+    broken = rules.breaches_by_vm(s)
     known = networks.networks_by_need(s)
     by_node = unprotected.describe_nodes(s, {*s.group.present, *(entry.id for entry in s.in_force.nodes)})
     answer: Vms = {
@@ -101,7 +102,8 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
 def _notable_vm_groups(
     s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings
 ) -> list[Notable]:
-    rows, found = s.replica.ledger.placements, list[Notable]()
+    rows = s.replica.ledger.placements
+    found = list[Notable]()
     for kind, names in (survey.waiting | survey.others).items():
         first = sorted((name for name in names if name in rows), key=lambda name: not survey.members.troubles[name])
         vms = [_describe_vm(s, rows[name], survey.members, broken.get(name, ()), known) for name in first[:NOTABLE_MOST]]
@@ -110,10 +112,13 @@ def _notable_vm_groups(
 
 
 def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
-    vm, state, entry = row.vm, vm_state_of(s, row, members), s.nodelist_entry(row.node)
+    vm = row.vm
+    state = vm_state_of(s, row, members)
+    entry = s.nodelist_entry(row.node)
     why, refusals = why_down(s, row, state, members)
     lock, troubles = _lock_wait_and_troubles(s, row, state, members)
-    reports, lacks = members.reports[vm.name], unmet_needs_by_member(row, members)
+    reports = members.reports[vm.name]
+    lacks = unmet_needs_by_member(row, members)
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
     pause = _first_nonempty(each.pause for each in held)
     instances = list(starmap(_describe_instance, sorted(reports.items())))

@@ -57,7 +57,8 @@ def node_abandoned_at(s: VmsScope) -> Instant | None:
     The timer begins anew while the heartbeat disk shows that no node has taken the VMs, and when a storage returns. The ring
     often returns together with the storage.
     """
-    since, disk = s.instances.since, s.disk
+    since = s.instances.since
+    disk = s.disk
     if since is not None and disk.promise.since is not None:
         return disk.promise.since
     if since is None:
@@ -108,7 +109,8 @@ def memory_kept_ms(s: VmsScope) -> int | None:
 
 def _means_of_proof(s: VmsScope) -> endurance.Means:
     """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
-    vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
+    vms = s.config.vms
+    exclusive = s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
     accepted = (
         ()
         if s.arming.unwatched

@@ -42,7 +42,8 @@ def report_with_origin(report: Report, row: Placed | None, me: NodeId) -> Report
 
 
 def _has_other_disks(vm: Vm, before: Vm) -> bool:
-    now, then = origin.valid_origin_of(vm), origin.valid_origin_of(before)
+    now = origin.valid_origin_of(vm)
+    then = origin.valid_origin_of(before)
     return now is not None and then is not None and now.disks != then.disks
 
 

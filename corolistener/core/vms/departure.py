@@ -92,7 +92,8 @@ def advance_graceful_leave(s: VmsScope, now: Instant) -> None:
         return
     if s.departure.halting:
         return
-    maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
+    maintenance = s.replica.ledger.maintenance.get(s.me)
+    drain = s.config.vms.on_shutdown is OnShutdown.MIGRATE
     if now >= s.departure.ask_at and (maintenance is None or (drain and not _drains_at_once(s, maintenance))):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
         s.out.emit(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
@@ -220,7 +221,8 @@ def possible_targets(s: VmsScope) -> set[NodeId]:
 
 def _is_open_for_vms(s: VmsScope, node: NodeId) -> bool:
     """Return whether a node is not in maintenance, or only for the leave of a daemon that has ended."""
-    row, peer = s.replica.ledger.maintenance.get(node), s.group.peers.get(node)
+    row = s.replica.ledger.maintenance.get(node)
+    peer = s.group.peers.get(node)
     return row is None or (bool(row.incarnation) and (peer is None or peer.incarnation != row.incarnation))
 
 
@@ -229,7 +231,8 @@ def has_reported_vms_at_rest(s: VmsScope) -> bool:
 
     A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
     """
-    told, rows = s.instances.told, s.replica.ledger
+    told = s.instances.told
+    rows = s.replica.ledger
     if not s.config.vms.hypervisor or s.me not in s.group.peers or not s.group.joined:
         return True
     foreign = {name for name, instance in s.instances.vms.items() if instance.foreign}
@@ -269,7 +272,8 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
         return False
     if (latest := _latest_end_after_resync(s)) is not None and now >= latest:
         return False
-    leaving, peers = _other_leaving_members(s), s.group.peers
+    leaving = _other_leaving_members(s)
+    peers = s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.is_reached_by(rest)

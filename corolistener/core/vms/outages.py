@@ -32,7 +32,8 @@ def on_storages_changed(s: VmsScope, event: StoragesChanged) -> None:
     """Record which storages have failed their test on this node, and which are slow or nearly full."""
     for name in sorted(set(event.slow).difference(s.storages.slow)):
         s.out.log(NoteCode.STORAGE_SLOW, storage=name)
-    s.storages.tested, s.storages.slow = event.failed, event.slow
+    s.storages.tested = event.failed
+    s.storages.slow = event.slow
     for name in sorted(set(event.full).difference(s.storages.full)):
         s.out.log(NoteCode.STORAGE_FULL, storage=name)
     s.storages.full = event.full

@@ -97,7 +97,8 @@ class Operators:
     """
 
     def __init__(self, node: Node, pull: PullServer | None) -> None:
-        self.node, self.pull = node, pull
+        self.node = node
+        self.pull = pull
         self.prepared = asyncio.Event()
         self.unmanaged: Callable[[], Iterable[tuple[str, str]]] = tuple
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
@@ -110,7 +111,8 @@ class Operators:
         node.answered = self._on_core_answer
         if pull is not None:
             newcomers = Newcomers(node, lambda change: self.change_corosync_conf(change, lambda _: None))
-            pull.admit, pull.dismiss = newcomers.admit_machine, newcomers.remove_from_nodelist
+            pull.admit = newcomers.admit_machine
+            pull.dismiss = newcomers.remove_from_nodelist
             pull.terms = newcomers.mirror_join_terms
 
     def status(self) -> Status:

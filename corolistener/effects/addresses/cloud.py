@@ -51,7 +51,8 @@ class Addresses:
     """
 
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
-        self._cloud, self._observe = cloud, observe
+        self._cloud = cloud
+        self._observe = observe
         self._links = Links(self._on_links_changed)
         self.uplinks = Uplinks(self._links, observe)
         self._speaker = Speaker()
@@ -71,7 +72,9 @@ class Addresses:
             await self._links.open()
         except (OSError, NetlinkError) as error:
             raise EffectError("open", _describe_error(error)) from error
-        self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
+        device = self._cloud_device()
+        self._known = self._cloud_ip_entries()
+        self._last = device
 
     async def close(self) -> None:
         """Stop announcing the cloud IP, and stop watching for conflicts. The address is not removed from its device."""
@@ -83,7 +86,8 @@ class Addresses:
     def configure(self, cloud: CloudAddress | None) -> None:
         """Apply a new setting for the cloud IP. If the old address is held, it stays on its device until it is dropped."""
         if cloud != self._cloud:
-            self._cloud, self._known = cloud, set()
+            self._cloud = cloud
+            self._known = set()
             self._last = self._cloud_device()
             self._on_links_changed()
 
@@ -115,7 +119,9 @@ class Addresses:
         except OSError as error:
             raise EffectError(name, f"{action.address.ip} on {action.address.device}: {_describe_error(error)}") from error
         finally:
-            self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
+            device = self._cloud_device()
+            self._known = self._cloud_ip_entries()
+            self._last = device
 
     def _add_and_announce(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)
@@ -143,7 +149,8 @@ class Addresses:
         self._held = None
         self._announcer.cancel()
         self._watch.stop_watching()
-        there, link = self._links.entries_for_ip(ip), self._links.find_by_name(address.device)
+        there = self._links.entries_for_ip(ip)
+        link = self._links.find_by_name(address.device)
         if link and ip.version == 6:
             # The kernel reports new IPv6 addresses with a delay, so the address may exist although it is not in our cache.
             there.add(Address(link.index, ip.packed, address.prefix, ip.packed))
@@ -178,9 +185,11 @@ class Addresses:
 
         States are compared because individual kernel notifications can be lost (see `Links`).
         """
-        now, was = self._cloud_device(), self._last
+        now = self._cloud_device()
+        was = self._last
         self._last = now
-        failed_over, self._failovers = self._links.failovers != self._failovers, self._links.failovers
+        failed_over = self._links.failovers != self._failovers
+        self._failovers = self._links.failovers
         if self._held:
             self._check_held_address(self._held, now)
         if now and (was is None or was.index != now.index):
@@ -189,7 +198,8 @@ class Addresses:
             # Announce the address again, because the cable was reconnected, a bridge took the MAC of a new port, or a bond
             # failed over. The kernel does not announce the addresses of a bridge on top of a bond.
             self._announcer.start_announcing(ip_address(self._held.ip))
-        there, known = self._cloud_ip_entries(), self._known
+        there = self._cloud_ip_entries()
+        known = self._known
         self._known = there
         for each in there - known:
             link = self._links.find_by_index(each.index)
@@ -241,7 +251,8 @@ class Announcer:
     """Sends one series of announcements at a time. `device` is called before each frame and returns the current device."""
 
     def __init__(self, speaker: Speaker, device: Callable[[], Link | None]) -> None:
-        self._speaker, self._device = speaker, device
+        self._speaker = speaker
+        self._device = device
         self._timers: list[asyncio.TimerHandle] = []
 
     def start_announcing(self, ip: Ip) -> str:

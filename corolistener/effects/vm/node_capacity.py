@@ -22,14 +22,17 @@ from corolistener.effects.vm.settings import VmSettings
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
-ASK_S, PROBE_S = 15.0, 3.0
+ASK_S = 15.0
+PROBE_S = 3.0
 
 
 class Room:
     """Measures this node's capacity for VMs."""
 
     def __init__(self, settings: VmSettings, me: NodeId, driver: Qemu) -> None:
-        self._settings, self._me, self._driver = settings, me, driver
+        self._settings = settings
+        self._me = me
+        self._driver = driver
         self._told: Capacity | None = None
         self._networks = Networks()
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
@@ -84,7 +87,8 @@ class Room:
         )
         if (capacity, needs) == (self._told, self.examined):
             return None
-        self._told, self.examined = capacity, needs
+        self._told = capacity
+        self.examined = needs
         return capacity
 
     async def _filter_in_threads(

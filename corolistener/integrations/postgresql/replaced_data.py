@@ -65,7 +65,8 @@ def require_room_for_backup(data: Directory) -> None:
     root = data.path_beside("kept")
     data.ensure_owned_directory(root)
     shutil.rmtree(os.path.join(root, UNFINISHED), ignore_errors=True)
-    needed, free = sum(map(total_file_bytes, data_directories(data).values())) + RESERVE, shutil.disk_usage(root).free
+    needed = sum(map(total_file_bytes, data_directories(data).values())) + RESERVE
+    free = shutil.disk_usage(root).free
     if free < needed:
         raise Failure(
             f"the data must be replaced, but keeping it needs {format_bytes(needed)} in {root}, "

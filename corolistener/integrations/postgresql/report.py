@@ -16,7 +16,8 @@ WHY_MOST = 500
 
 def status(data: Directory) -> None:
     """Print the state of the server. Exit with 0 if it accepts writes or soon will, even if it does not answer."""
-    me, primary = survey.query_local_server(data).server, postmaster.accepts_writes(data)
+    me = survey.query_local_server(data).server
+    primary = postmaster.accepts_writes(data)
     said: dict[str, object] = {
         "role": "primary" if primary else "standby" if postmaster.find_running_server(data) else "stopped",
         "system": me.system if me.position else None,

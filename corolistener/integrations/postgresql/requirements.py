@@ -13,7 +13,10 @@ from corolistener.integrations.postgresql.contract import Failure, fact_from_dae
 from corolistener.integrations.postgresql.directory import Directory
 from corolistener.integrations.postgresql.upstream import LIMITS
 
-OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
+OK = "ok"
+NOTE = "note"
+WARNING = "warning"
+ERROR = "error"
 SETUP = "`corolistener database setup`"
 ANSWER_S = 0.7
 """`corolistener check` waits only about a second."""

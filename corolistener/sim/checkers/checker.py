@@ -103,7 +103,8 @@ class Checker:
     """
 
     def __init__(self, world: World) -> None:
-        self.world, self.records = world, Records(world)
+        self.world = world
+        self.records = Records(world)
         self.rules = [rule(self.records) for rule in RULES if world.vm_world is not None or not issubclass(rule, VmRule)]
         self.wrong: str | None = None
         self.refused_until: dict[NodeId, int] = {}
@@ -239,7 +240,8 @@ def find_unfinished_work(world: World, absent: Sequence[NodeId]) -> str | None:
 def _why_machines_unsettled(world: World, nodes: list[NodeId], master: NodeId) -> str | None:
     cloud = world.options.cloud is not None and world.machines[master].device
     for node in nodes:
-        machine, is_master = world.machines[node], node == master
+        machine = world.machines[node]
+        is_master = node == master
         if machine.address != (is_master and cloud) or machine.service != is_master or len(machine.locks) != 2 * is_master:
             return f"node {node}: address {machine.address}, locks {len(machine.locks)}, service {machine.service}"
     texts = {world.machines[node].disk.text for node in nodes if not world.machines[node].disk.full}

@@ -37,14 +37,16 @@ class LeaseChecker(Rule):
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         self._record_excluded_nodes(able)
         for node, daemon in self.world.daemons.items():
-            without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
+            without = self.without.get(node)
+            ends = daemon.pump.core.state.lease.ends
             if without is None or ends is None or Allowance.TWO_NODE.covers(accounts.uses_two_node(self.world)):
                 continue
             if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended):
                 continue
             if ends <= daemon.now():
                 continue  # a stalled daemon keeps its expired lease, for which `simulated_time_of` returns the present
-            (since, lease_ms), until = without, self.world.simulated_time_of(node, ends)
+            (since, lease_ms) = without
+            until = self.world.simulated_time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
         return self._check_enough_lease_left(able) or self._check_no_hold_lapses_early(able)
@@ -62,12 +64,14 @@ class LeaseChecker(Rule):
 
     def _check_enough_lease_left(self, able: dict[NodeId, State]) -> str | None:
         """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
-        health, timing = self.records.health, self.world.options.timing
+        health = self.records.health
+        timing = self.world.options.timing
         for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
             s = able.get(node)
             if s is None or s.lease.ends is None or self.world.daemons[node] is not daemon or not s.quorate:
                 continue
-            left_ms, lease_ms = s.lease.ends - daemon.now(), min(timing.lease_ms, daemon.config.timing.lease_ms)
+            left_ms = s.lease.ends - daemon.now()
+            lease_ms = min(timing.lease_ms, daemon.config.timing.lease_ms)
             if left_ms < lease_ms - 2 * timing.heartbeat_ms - RENEWED_MS:
                 return f"node {node} has only {left_ms} ms of its lease left, although its ring is healthy"
         return None
@@ -127,7 +131,8 @@ class MessageChecker(Rule):
         self.well: dict[NodeId, int] = {}
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
-        now, nodes = self.world.heap.now, self.world.totem.nodes
+        now = self.world.heap.now
+        nodes = self.world.totem.nodes
         rings = {id(each.ring): each.ring for each in nodes.values()}
         whole = {key for key, ring in rings.items() if self._is_ring_delivering(ring)}
         for node, daemon in self.world.daemons.items():

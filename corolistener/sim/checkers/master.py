@@ -33,7 +33,8 @@ class MasterChecker(Rule):
         they may differ until the daemon has read the real state, because actions of the old process may have completed since.
         """
         for node, s in able.items():
-            machine, duties = self.world.machines[node], s.duties
+            machine = self.world.machines[node]
+            duties = s.duties
             if node in self.records.back and self.world.heap.now - self.records.back[node] < LIMIT_MS[Allowance.COMING_BACK]:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):

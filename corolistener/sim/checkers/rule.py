@@ -44,7 +44,8 @@ class Rule:
     """A checker. It overrides the methods that it needs, and each returns the first violation, or None."""
 
     def __init__(self, records: Records) -> None:
-        self.records, self.world = records, records.world
+        self.records = records
+        self.world = records.world
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Check the cluster after an event. `able` holds the state of each daemon that has no unprocessed events."""

@@ -182,7 +182,8 @@ def total_votes(ring: Members) -> int:
 
 def on_ring_formed(ring: Members, cleanly: bool) -> None:
     """Update the members' quorum state after a ring has formed. `cleanly` is True if all departed nodes have left cleanly."""
-    highest, there = max(each.expected for each in ring.values()), total_votes(ring)
+    highest = max(each.expected for each in ring.values())
+    there = total_votes(ring)
     for each in ring.values():
         each.expected = highest
         each.quorum = max(each.quorum, smallest_majority(highest), smallest_majority(there))
@@ -196,12 +197,14 @@ def on_ring_formed(ring: Members, cleanly: bool) -> None:
 
 def apply_expected_votes(counting: Counting, votes: int, there: int) -> None:
     """Apply an announcement of expected votes. Only an announcement can lower the quorum."""
-    counting.expected, counting.quorum = votes, max(smallest_majority(votes), smallest_majority(there))
+    counting.expected = votes
+    counting.quorum = max(smallest_majority(votes), smallest_majority(there))
 
 
 def is_quorate(ring: Members, node: NodeId) -> bool:
     """Return whether votequorum reports this node's ring as quorate."""
-    here, there = ring[node], total_votes(ring)
+    here = ring[node]
+    there = total_votes(ring)
     if here.waits:
         return False
     if there >= votes_needed(ring, node):
@@ -218,7 +221,8 @@ def votes_counted_event(ring: Members, node: NodeId) -> VotesCounted:
     """Return the vote counts that votequorum reports to its clients."""
     here = ring[node]
     votes = dict(here.file.votes) | {other: each.own for other, each in ring.items()}
-    two_node, offered = here.file.two_node, here.file.device
+    two_node = here.file.two_node
+    offered = here.file.device
     return VotesCounted(
         votes_needed(ring, node), tuple(sorted(votes.items())), here.expected, here.device, two_node, offered, here.expected
     )

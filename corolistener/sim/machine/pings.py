@@ -18,7 +18,8 @@ class Pings:
     """A VM answers while it executes. `echoes`: the VMs whose address another machine answers for."""
 
     def __init__(self, heap: Heap, executions: Executions) -> None:
-        self.heap, self.executions = heap, executions
+        self.heap = heap
+        self.executions = executions
         self.echoes: set[VmName] = set()
         self.heard: list[tuple[int, NodeId]] = []
         """When a member got an answer, with the lost node that it asked about."""

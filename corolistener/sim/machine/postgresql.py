@@ -46,7 +46,10 @@ class Postgres:
 
     def copy_data_from(self, other: "Postgres") -> None:
         """Make the data equal to another server's."""
-        self.system, self.history, self.position, self.empty = other.system, other.history, other.position, other.empty
+        self.system = other.system
+        self.history = other.history
+        self.position = other.position
+        self.empty = other.empty
 
     def count_missing_commits(self, confirmed: dict[Branch, int]) -> int:
         """Return how many confirmed commits are missing here. `confirmed` has the last such position of each branch."""

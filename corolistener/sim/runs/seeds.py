@@ -45,7 +45,8 @@ from corolistener.sim.world import accounts, corosync_lane
 from corolistener.sim.world.options import Options, parse_vm_options
 from corolistener.sim.world.world import Predicate, World
 
-NODES_LEAST, NODES_MOST = 2, 9
+NODES_LEAST = 2
+NODES_MOST = 9
 FAULTS_MS = 60_000
 HEALED_MS = 150_000
 STEADY_MS = 6_000
@@ -77,7 +78,8 @@ IDENTITIES = 0.35
 """The fraction of runs in which users and administrators change the identity of VMs."""
 OUTAGES = ("", "", "power-off", "cut")
 """The last fault of a run. The other faults are so frequent that few of them outlast the deadline of a takeover."""
-NOTICED_MS, OUTAGE_MS = 6000, 300_000
+NOTICED_MS = 6000
+OUTAGE_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,16 +164,25 @@ def draw_plan(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: i
     replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
     names = [NodeId(number) for number in range(1, count + 1)]
     boots, now = _draw_boot_times(dice, names)
-    now_first, faults = now, FAULTS_WITH_VMS if vms else FAULTS
+    now_first = now
+    faults = FAULTS_WITH_VMS if vms else FAULTS
     weights = _draw_fault_weights(dice, faults)
-    quorum_first, ends = dice.random() < 0.3, now + faults_ms
+    quorum_first = dice.random() < 0.3
+    ends = now + faults_ms
     entries: list[Entry] = []
-    conditions, words, absent, pace = CONDITIONS, tuple[str, ...](), tuple[NodeId, ...](), 1
+    conditions = CONDITIONS
+    words = tuple[str, ...]()
+    absent = tuple[NodeId, ...]()
+    pace = 1
     if vms:
         drawn = draw_vms(dice, vms, names, now, ends)
         entries += drawn.created
-        now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, CONDITIONS_WITH_VMS
-        absent, pace = drawn.absent, dice.choice(PACES)
+        now = now + CREATING_MS
+        ends = ends + CREATING_MS
+        words = drawn.words
+        conditions = CONDITIONS_WITH_VMS
+        absent = drawn.absent
+        pace = dice.choice(PACES)
         entries += draw_episodes(dice, names, now, ends, drawn.excluded)
         words += draw_hold_words(seed)
         options.vms = parse_vm_options(words)
@@ -226,7 +237,8 @@ def _draw_cluster_options(dice: Random, count: int) -> Options:
 
 def _draw_boot_times(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
     """Return when each node is powered on, and the time at which faults may begin."""
-    boots, now = [], 0
+    boots = []
+    now = 0
     for node in dice.sample(nodes, len(nodes)):
         boots.append((now, node))
         now += dice.choice((0, 0, 10, 700, 5000))
@@ -261,7 +273,9 @@ def _with_staying_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
 
 def _with_nodelist_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
     """Add nodelist changes to the plan. Drop rollbacks and permanent outages if the ledger could lose its majority."""
-    options, entries, absent = plan.options, list(plan.entries), plan.absent
+    options = plan.options
+    entries = list(plan.entries)
+    absent = plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
     later, comings = draw_nodelist_changes(plan.seed, nodes, now, plan.ends) if plain else ((), [])
     young = bool(comings) or any(each.fault == "daemon-installed" for each in entries)
@@ -293,7 +307,8 @@ def _draw_fault_entry(
 ) -> Entry:
     """Generate a random fault. Half of all faults hit the master; a quarter are triggered by a condition."""
     name = dice.choices([name for name, _ in weights], [weight for _, weight in weights])[0]
-    fault, node = ALL_FAULTS[name], f"n{dice.choice(nodes)}"
+    fault = ALL_FAULTS[name]
+    node = f"n{dice.choice(nodes)}"
     when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
     target = f"{MASTER}|{node}" if dice.random() < 0.5 else IT if when is not None else node
     lasts = dice.choice(fault.lasts) if fault.lasts else None
@@ -345,7 +360,8 @@ class Played:
                 play_final_outage(self.world, self.plan.outage)
         except Exception as error:
             said = str(error) if isinstance(error, checker.Violated) else f"{type(error).__name__}: {error}"
-            self.violation, self.error = f"at {self.world.heap.now} ms: {said}", error
+            self.violation = f"at {self.world.heap.now} ms: {said}"
+            self.error = error
             raise checker.Violated(self.violation) from error
 
 
@@ -391,7 +407,8 @@ def clear_all_faults(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 def run_until_settled(world: World, absent: Sequence[NodeId] = ()) -> None:
     """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
-    steady, asked = 0, world.heap.now
+    steady = 0
+    asked = world.heap.now
     why: str | None = "not looked"
     guests = world.vm_world.users.guests.values() if world.vm_world is not None else ()
     migration_ms = max((2000 * guest.used // LINK for guest in guests), default=0)  # the first round, and all later ones

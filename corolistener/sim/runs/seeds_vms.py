@@ -95,7 +95,8 @@ def _draw_vm_policy_words(dice: Random, nodes: list[NodeId], node: NodeId) -> li
 # -- Gives some random runs with VMs a heartbeat disk, and draws its faults.
 
 
-FIRST_SEED, SHARE = 1_000_000, 0.35
+FIRST_SEED = 1_000_000
+SHARE = 0.35
 """Lower seeds have no disk: tests name them, and a disk would change their runs."""
 
 
@@ -106,7 +107,9 @@ def draw_disk_faults(seed: int, nodes: list[NodeId], now: int, ends: int) -> lis
         return None
     found = []
     for name in dice.choices(list(DISK_FAULTS), [each.weight for each in DISK_FAULTS.values()], k=dice.choice((0, 2, 8))):
-        fault, when = DISK_FAULTS[name], dice.choice((None, None, *DISK_CONDITIONS))
-        target, lasts = IT if when else f"n{dice.choice(nodes)}", dice.choice(fault.lasts) if fault.lasts else None
+        fault = DISK_FAULTS[name]
+        when = dice.choice((None, None, *DISK_CONDITIONS))
+        target = IT if when else f"n{dice.choice(nodes)}"
+        lasts = dice.choice(fault.lasts) if fault.lasts else None
         found.append(Entry(dice.randint(now, ends), name, target, fault.words(dice, nodes), lasts, when))
     return found

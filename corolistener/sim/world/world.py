@@ -131,7 +131,8 @@ class World(Nodes):
 # -- Simulates the checks of the master's service and database (effects/service/checks).
 
 
-CHECK_MS, FIRST_MS = 1000, 10
+CHECK_MS = 1000
+FIRST_MS = 10
 
 
 class Checks:

@@ -25,7 +25,8 @@ class PassChecker(Rule):
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         every = self.world.options.repeats
         for node, s in able.items() if every else ():
-            before, self.seen[node] = self.seen.get(node), self.world.daemons[node].pump.steps
+            before = self.seen.get(node)
+            self.seen[node] = self.world.daemons[node].pump.steps
             if before == self.seen[node] or not pass_gate.may_skip_pass(s, s.pace.last_step):
                 continue
             self.skipped += 1
