@@ -89,7 +89,7 @@ def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") 
         remedy = f"see `{commands.vm_command('show', subject)}`"
     else:
         subject = vm_text.format_count(count)
-        some = ", ".join(reasons) + ", ..." * (count > len(vms))
+        some = ", ".join(reasons) + (", ..." if count > len(vms) else "")
         text = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else "")
         remedy = LIST
     if group["kind"] == "mirror":

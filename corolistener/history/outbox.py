@@ -297,7 +297,8 @@ class Outbox:
         self._quiet_until = now + SETTLE_MS if joined else self._quiet_until
         for (channel, topic), slot in self._slots.items():
             if slot.holder == self._me:
-                yield from [Claim(channel, topic, slot.salt)] * bool(joined)
+                if joined:
+                    yield (Claim(channel, topic, slot.salt))
             elif slot.holder not in members:
                 slot.holder = None
             current = slot.told if topic == PROBLEM_OVER else (slot.told - slot.lapsed) & self._due.get(topic, {}).keys()

@@ -168,7 +168,7 @@ class Probe:
         except Failed as error:
             return str(error)
         except OSError as error:
-            return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
+            return (f"{error.filename}: " if error.filename not in (None, path) else "") + (error.strerror or str(error))
         return ""
 
     def _probe_backing_volumes(self, volumes: list[str]) -> None:

@@ -71,7 +71,11 @@ def format_toml_value(value: object) -> str:
 
 def format_unquoted(value: object) -> str:
     """Return a value without quotes around a single text."""
-    return str(value.value) if isinstance(value, Enum) else value if isinstance(value, str) else format_toml_value(value)
+    if isinstance(value, Enum):
+        return str(value.value)
+    if isinstance(value, str):
+        return value
+    return format_toml_value(value)
 
 
 def format_agent_line(agent: Mapping[str, Any]) -> str:

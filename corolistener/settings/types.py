@@ -217,7 +217,13 @@ def _validate_agent_options(value: object) -> tuple[tuple[str, str], ...]:
             raise ValueError
         if isinstance(given, str) and not given.isprintable():
             raise ValueError
-    return tuple((name, Unset(0) if given is False else "1" if given is True else str(given)) for name, given in value.items())
+    return tuple((name, _agent_option_value(given)) for name, given in value.items())
+
+
+def _agent_option_value(given: str | int) -> str:
+    if given is False:
+        return Unset(0)
+    return "1" if given is True else str(given)
 
 
 def _validate_proof_kinds(value: object) -> tuple[ProofKind, ...]:

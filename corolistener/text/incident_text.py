@@ -54,7 +54,8 @@ def summarize(frame: answers.Incident, names: dict[int, str]) -> str:
     if not left:
         return text
     shown = vm_text.join_words(left) if len(left) <= NAMED_MOST else f"{', '.join(left[:NAMED_MOST])} and more"
-    return f"{text} (with the unprotected VM{'s' * (len(left) > 1)} {shown})"
+    noun = "VMs" if len(left) > 1 else "VM"
+    return f"{text} (with the unprotected {noun} {shown})"
 
 
 def summarize_failures(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
@@ -67,7 +68,7 @@ def summarize_failures(failures: list[answers.Failure], names: dict[int, str], q
         POWER: f"power loss or crash of {name_crashed_nodes(power, names)}",
     }
     texts = list(dict.fromkeys(losses.get(each["kind"]) or describe_failure(each, names) for each in failures))
-    return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
+    return ", ".join(texts[:NAMED_MOST] + ([f"{len(texts) - NAMED_MOST} more"] if len(texts) > NAMED_MOST else []))
 
 
 def format_length(frame: answers.Incident) -> str:
@@ -136,7 +137,8 @@ def cost_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
                 f"the manager was down for {format_downtime(each)}, and then served on {vm_text.node_name(names, each['node'])}"
             )
     if (count := frame["lost_transactions"]) is not None:
-        yield f"the database lost {count or 'no'} transaction{'s' * (count != 1)}"
+        noun = "transaction" if count == 1 else "transactions"
+        yield f"the database lost {count or 'no'} {noun}"
 
 
 def _outage_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:

@@ -424,7 +424,12 @@ def probation_notice(answer: Changed) -> str:
 def describe_rollback(told: RolledBack, names: Mapping[int, str]) -> str:
     """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
     nodes = ", ".join(names.get(node) or f"node {node}" for node in told["lost"])
-    lost = "the quorum was" if not nodes else f"{nodes} was" if len(told["lost"]) == 1 else f"{nodes} were"
+    if not nodes:
+        lost = "the quorum was"
+    elif len(told["lost"]) == 1:
+        lost = f"{nodes} was"
+    else:
+        lost = f"{nodes} were"
     done = (
         f"undone, back to version {told['to']}"
         if told["done"]

@@ -115,7 +115,8 @@ def _verdict_line(found: AnyLosses) -> str:
     if refusal == "not-known-yet":
         return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"
     if refusal == "no":
-        return f"no: the cluster does not survive {loss} (the search was {'not ' * (not found['exhaustive'])}exhaustive)"
+        extent = "exhaustive" if found["exhaustive"] else "not exhaustive"
+        return f"no: the cluster does not survive {loss} (the search was {extent})"
     return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"
 
 

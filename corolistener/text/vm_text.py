@@ -489,7 +489,7 @@ def balance_lines(answer: Balance, names: dict[int, str]) -> Iterator[str]:
     if answer["loads"]:
         before = [each["before"] for each in answer["loads"]]
         after = [each["after"] for each in answer["loads"]]
-        then = f", then {min(after)} to {max(after)} %" * bool(answer["moves"])
+        then = f", then {min(after)} to {max(after)} %" if answer["moves"] else ""
         yield f"the nodes use {min(before)} to {max(before)} % of their memory{then}"
     if answer["more"]:
         yield "--most has left further moves out"

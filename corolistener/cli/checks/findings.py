@@ -45,7 +45,12 @@ class Finding:
     local: bool = True
 
     def __str__(self) -> str:
-        where = f"{self.path}:{self.line}: " if self.line else f"{self.path}: " if self.path else ""
+        if self.line:
+            where = f"{self.path}:{self.line}: "
+        elif self.path:
+            where = f"{self.path}: "
+        else:
+            where = ""
         return f"{self.level:<8} {self.topic}: {where}{self.text}" + (f" [{self.code}]" if self.code else "")
 
 

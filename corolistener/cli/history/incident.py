@@ -330,7 +330,7 @@ def _unknown_fact_notes(
     ):
         yield f"{vm_text.node_name(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
-        least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
+        least = f"; other nodes have counted {lost.counted}" if lost.counted else ""
         for node in lost.uncounted:
             yield f"{vm_text.node_name(names, node)} has not counted the transactions that only its database had{least}"
 

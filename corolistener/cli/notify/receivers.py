@@ -41,7 +41,9 @@ def deliver(channel: str, settings: Notify, message: Message) -> Outcome:
     except (OSError, EffectError, http.client.HTTPException, ValueError) as error:
         advice = "; start a mail server there, or set [notify] smtp_server"
         delivered = False
-        why = _describe_error(error) + advice * (channel == MAIL and isinstance(error, ConnectionRefusedError))
+        why = _describe_error(error)
+        if channel == MAIL and isinstance(error, ConnectionRefusedError):
+            why += advice
     for secret in filter(None, (settings.smtp_password, urlsplit(settings.webhook or "").hostname if not server else "")):
         why = why.replace(secret, "...")
     return Outcome(delivered, why and replace_control_characters(server + why)[:WHY_MOST])
@@ -158,9 +160,9 @@ def _post_to_webhook(settings: Notify, message: Message) -> str:
     text = truncate_with_note(f"{message.subject}\n\n{message.body}".translate(INERT), CHAT_MOST)
     content = json.dumps({"text": f"```\n{text.strip()}\n```", **message._asdict()}).encode()
     with contextlib.closing(server):
-        server.request("POST", (parts.path or "/") + f"?{parts.query}" * bool(parts.query), content, headers)
+        server.request("POST", (parts.path or "/") + (f"?{parts.query}" if parts.query else ""), content, headers)
         status = server.getresponse().status
     if not 200 <= status < 300:
-        redirect = "; redirects are not followed, so set the final URL" * (300 <= status < 400)
+        redirect = "; redirects are not followed, so set the final URL" if 300 <= status < 400 else ""
         raise EffectError("notify", f"the receiver answers with HTTP status {status}{redirect}")
     return ""

@@ -131,7 +131,7 @@ def _test_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
 
 def _incident_details(config: str | None, ids: Sequence[str]) -> Iterator[str]:
     headings, reports = incident.describe_incidents(Stores(session.load_settings(config)), ids, INCIDENTS_MOST)
-    yield headings[-1] + f"; and {len(headings) - 1} more" * (len(headings) > 1)
+    yield headings[-1] + (f"; and {len(headings) - 1} more" if len(headings) > 1 else "")
     if len(headings) > 1:
         yield from (*headings, "")
     for lines in reports:

@@ -250,11 +250,15 @@ def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
             watchdog_ms=cell.watchdog_ms,
             given_up=bool(cell.answered),
         )
+    if cell is not None:
+        heartbeat = "moves" if moved else "still"
+    else:
+        heartbeat = "unreadable" if slot.damaged else "unused"
     return outputs.DiskSlot(
         slot=slot.number,
         id=slot.node,
         name=slot.name,
-        heartbeat=("moves" if moved else "still") if cell is not None else "unreadable" if slot.damaged else "unused",
+        heartbeat=heartbeat,
         damaged=slot.damaged,
         asked_by=slot.mail.by if slot.mail is not None else None,
         record=record,

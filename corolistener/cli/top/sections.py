@@ -106,7 +106,12 @@ def _node_rows(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
         level = node_problem_level(status["problems"], node["id"])
         state = node_text.describe_state(node, status, level)
         role = {"M": "master", "S": "slave"}.get(node["role"], "-")
-        link = f"{down} DOWN" if down else "ok" if node["member"] else "-"
+        if down:
+            link = f"{down} DOWN"
+        elif node["member"]:
+            link = "ok"
+        else:
+            link = "-"
         disk = DISK.get(node["disk"], node["disk"]) if "disk" in node else ""
         rows.append(
             Row(

@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
         away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.fetch_vms(daemon)["vms"])
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
-        back = f"; {vm_text.format_count(away)} will return to it" * bool(away)
+        back = f"; {vm_text.format_count(away)} will return to it" if away else ""
         if on:
             carrier = next(each for each in carriers if each["id"] == node)
             return Seen(f"{node_text.describe_maintenance(carrier, summary)}; it is given no VMs", 0)

@@ -114,7 +114,12 @@ def should_yield_first_ballot(s: DiskScope, absent: frozenset[NodeId]) -> bool:
     """Return whether the other half has the preferred node, and that node may be bidding."""
     prefer = s.config.disk.prefer if s.config.disk is not None else ""
     nodes = all_voters(s)
-    named = s.arbiter.master if prefer == "master" else NodeId(int(prefer)) if prefer.isdigit() else None
+    if prefer == "master":
+        named = s.arbiter.master
+    elif prefer.isdigit():
+        named = NodeId(int(prefer))
+    else:
+        named = None
     node = named if named is not None and named in nodes else min(nodes)
     marked = s.arbiter.claim is not None and node in s.arbiter.claim.mark
     return node in absent and not (marked or node in s.group.ring_nodes or s.group.gone.get(node) == "farewell")

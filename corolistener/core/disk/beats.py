@@ -236,7 +236,10 @@ def _verify_own_cell(s: DiskScope, now: Instant) -> None:
     else:
         disk.beat_at = now
     if not disk.life:
-        disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
+        if own is not None:
+            disk.promise.inherit(own.promised)
+        else:
+            disk.promise.inherit(UNKNOWN if s.me in disk.unreadable else "")
         s.arbiter.inherit_claim(own.claim if own is not None else None)
     later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
     if later > disk.life:

@@ -28,7 +28,12 @@ class Promise:
 
     def update_standing(self, leased: bool, admitted: bool, quorate: bool, now: Instant) -> None:
         """Record this node's standing. A lease ends the giving up, and admission ends the promise."""
-        self.rejoining = None if leased or not quorate else now if self.rejoining is None else self.rejoining
+        if leased or not quorate:
+            self.rejoining = None
+        elif self.rejoining is None:
+            self.rejoining = now
+        else:
+            self.rejoining = self.rejoining
         if leased:
             self.since = None
         if admitted:

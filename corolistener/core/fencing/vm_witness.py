@@ -123,7 +123,8 @@ def why_agents_wait(s: FencingScope, node: NodeId) -> str:
     if hearing is None or hearing.over or s.pace.last_step >= hearing.until or not (alive := _answering_vms(s, hearing)):
         return ""
     name = presence.node_name(s, node)
-    answer = f"{len(alive)} of its VMs answer{'s' * (len(alive) == 1)}"
+    verb = "answers" if len(alive) == 1 else "answer"
+    answer = f"{len(alive)} of its VMs {verb}"
     if node in s.group.ring_nodes:
         return f"{name} has no working daemon but {answer}"
     return f"{name} is not in the ring but {answer}: network partition?"

@@ -276,4 +276,4 @@ class DefinitionStore:
         self.on_its_way.clear()
 
     def next_deadlines(self) -> list[Instant]:
-        return [at for _, at in self.failed.values()] + [self.ask_at] * bool(self.missing)
+        return [at for _, at in self.failed.values()] + ([self.ask_at] if self.missing else [])

@@ -101,7 +101,12 @@ def update_ability(s: MastershipScope, now: Instant) -> None:
     if now >= ability.barred_until:
         lift_duty_bar(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
-        duty = "address" if ability.uplink.why else ability.duty if ability.gave_up else ""
+        if ability.uplink.why:
+            duty = "address"
+        elif ability.gave_up:
+            duty = ability.duty
+        else:
+            duty = ""
         s.out.log(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
         ability.handovers += bool(ability.gave_up)
 
@@ -130,7 +135,9 @@ def _uplink_change_at(s: MastershipScope, now: Instant) -> Instant | None:
         alone = bool(heard) and max(heard) < uplink.since + MASTER_MS // 2
         return _problem_change_at(uplink, max(MASTER_MS, now - uplink.since + SLAVE_MS) if alone else MASTER_MS, 0)
     peer = s.group.peers.get(master) if master is not None and s.quorate else None
-    return _problem_change_at(uplink, SLAVE_MS, 0 if peer is None else NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
+    if peer is None:
+        return _problem_change_at(uplink, SLAVE_MS, 0)
+    return _problem_change_at(uplink, SLAVE_MS, NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
 
 
 def _problem_change_at(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:

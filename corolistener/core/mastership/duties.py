@@ -202,7 +202,12 @@ class Duties:
         # A missing lock does not show that the service has stopped: a node without a lease releases the lock first. The hook
         # may also report a half-stopped service as stopped. Only the deadline lasts until a stop has succeeded.
         self.service.found = found.service
-        self.service.had = True if self.service.found else None if self.service_lock.had or found.deadline else False
+        if self.service.found:
+            self.service.had = True
+        elif self.service_lock.had or found.deadline:
+            self.service.had = None
+        else:
+            self.service.had = False
         self.database.established = self.service.established = self.service_lock.had and self.relocated_lock.had
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)

@@ -64,7 +64,7 @@ def _duties_with_hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
 
 def watched_duties(s: MastershipScope) -> list[Duty]:
     """Return the configured duties that must work for the manager to serve."""
-    return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _duties_with_hooks(s)]
+    return ([s.duties.address] if s.config.cloud is not None else []) + [duty for duty, _ in _duties_with_hooks(s)]
 
 
 def duties_to_check(s: MastershipScope) -> dict[str, int]:
@@ -225,7 +225,11 @@ def _has_worked_for(duty: Duty, ms: int, now: Instant) -> bool:
 
 def _duty_condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
     if duty.name is DutyName.ADDRESS:
-        return Condition.FAILED if s.ability.uplink.why else Condition.OK if duty.had else Condition.STARTING
+        if s.ability.uplink.why:
+            return Condition.FAILED
+        if duty.had:
+            return Condition.OK
+        return Condition.STARTING
     return next(_checked_condition(s, duty, hook, now) for each, hook in _duties_with_hooks(s) if each is duty)
 
 
@@ -252,6 +256,8 @@ def next_deadlines(s: MastershipScope) -> list[Instant]:
         return []
     at = [_start_deadline(s, duty.watch, hook) for duty, hook in _duties_with_hooks(s) if duty.watch.works is False]
     for watch in (duty.watch for duty in watched_duties(s)):
-        at += [Instant(watch.since + FORGIVEN_MS)] * bool(watch.failures)
-        at += [Instant(watch.since + STABLE_MS)] * bool(s.ability.gave_up)
+        if watch.failures:
+            at += [Instant(watch.since + FORGIVEN_MS)]
+        if s.ability.gave_up:
+            at += [Instant(watch.since + STABLE_MS)]
     return at

@@ -282,7 +282,12 @@ def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instan
         assert s.lease.ends is not None
         if reason is not Reason.RETRIED:
             had_before = duty.toward and duty.tried
-            reason = Reason.ADOPTED if duty.found else Reason.RESTORED if had_before else Reason.ELECTED
+            if duty.found:
+                reason = Reason.ADOPTED
+            elif had_before:
+                reason = Reason.RESTORED
+            else:
+                reason = Reason.ELECTED
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
         ports = s.local_file.cluster.ports

@@ -78,7 +78,12 @@ def _replica_state(s: MastershipScope, server: Server, source: Server | None, sy
         return Replica(server, state, *((max(0, source.position - has), position_age_ms(s, has)) if has else ()))
     late_ms = position_age_ms(s, stream.received)
     replay_ms = position_age_ms(s, stream.replayed)
-    state = LAGGING if late_ms >= LATE_MS else REPLAY_LAGGING if replay_ms >= LATE_MS else databases.STREAMING
+    if late_ms >= LATE_MS:
+        state = LAGGING
+    elif replay_ms >= LATE_MS:
+        state = REPLAY_LAGGING
+    else:
+        state = databases.STREAMING
     state = server.state if server.state == databases.PAUSED else state
     return Replica(server, state, max(0, source.position - stream.received), late_ms)
 

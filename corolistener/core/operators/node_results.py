@@ -45,7 +45,7 @@ def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -
         return Done(each.where)
     missed = sorted(name for name, to in each.targets.items() if name in rows and rows[name].node != to)
     if missed:
-        names = ", ".join(missed[:NAMED_MOST]) + ", ..." * (len(missed) > NAMED_MOST)
+        names = ", ".join(missed[:NAMED_MOST]) + (", ..." if len(missed) > NAMED_MOST else "")
         return f"{len(missed)} of {len(each.targets)} VMs did not move ({names}); the master's log says why, as vm-not-moved"
     return Done(each.where) if each.targets else UNSTORED
 

@@ -104,7 +104,12 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
         discard = commands.virsh_command("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
-    code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
+    if needs.ties_of(row.vm, needs.SAVED):
+        code = "saved"
+    elif needs.ties_of(row.vm, needs.LAST_DISKS):
+        code = "disks"
+    else:
+        code = ""
     if code or _would_lack_data(s, row, away):
         raise Refusal(code or "no-room", f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, here)}")
     return row

@@ -215,4 +215,5 @@ class Board:
         for group in vm.apart:
             before = self._rivals[group, node]
             self._rivals[group, node] += more
-            self.broken += more * (max(before, before + more) > 1)
+            if max(before, before + more) > 1:
+                self.broken += more

@@ -71,7 +71,8 @@ def survey_vms(s: StatusScope) -> Survey:
     for name in sorted(rows.keys() - plain):
         row = rows[name]
         state = vm_state_of(s, row, found.members)
-        found.states[state if state != "none" else "down" if row.on else "off"] += 1
+        absence = "down" if row.on else "off"
+        found.states[absence if state == "none" else state] += 1
         if why := why_down(s, row, state, found.members)[0] or _why_unprotected(row, found.members):
             found.waiting.setdefault(why, []).append(name)
         if why in ("", UNKEPT, BOUND) and (kind := _notable_kind_by_state(s, row, state, found.members)):
@@ -291,7 +292,11 @@ def _why_not_started(s: StatusScope, row: Placed, members: MemberReports) -> str
         return "no-quorum"
     if _has_lost_storage(s, row):
         return "mirror" if dependencies.find_unserved_mirror(s, row.vm) else "storage"
-    return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _has_node_given_up(row, members) else ""
+    if ties_of(row.vm, LAST_DISKS):
+        return "disks"
+    if _has_node_given_up(row, members):
+        return "given-up"
+    return ""
 
 
 def _lost_vms_without_room(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:

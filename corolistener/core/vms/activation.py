@@ -66,7 +66,7 @@ def blocking_nodes(s: VmsScope, row: Placed) -> Iterator[Blocker]:
             yield Blocker(node, f"{name} has not reported its volumes", False)
         elif held and presence.is_present(s, node):
             why = dict(report.failed).get(held)
-            yield Blocker(node, f"{held} is still active on {name}" + f": {why}" * bool(why), bool(why))
+            yield Blocker(node, f"{held} is still active on {name}" + (f": {why}" if why else ""), bool(why))
         elif held and s.replica.ledger.proof_about(node) is None and s.nodelist_entry(node) is not None:
             yield Blocker(node, f"{held} may still be active on {name}, which is not proven to be off", True)
 

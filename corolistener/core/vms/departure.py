@@ -277,7 +277,10 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.is_reached_by(rest)
-    s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
+    if stays:
+        s.departure.staying = s.departure.staying if s.departure.staying is not None else now
+    else:
+        s.departure.staying = None
     return stays
 
 

@@ -131,7 +131,8 @@ def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
     s.standing.set_out_of_view(needed and _would_have_quorum(s, others) and now < since + ASIDE_MS)
     if not s.standing.aside:
         mine.aside_since = mine.fencing_since = None
-        mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
+        delay_ms = ASIDE_MS if now >= since + ASIDE_MS else 0
+        mine.retry_at = Instant(now + delay_ms)
         mine.declared.clear()
     elif s.me in s.group.peers and mine.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.emit(Multicast(Absent(s.group.ring, s.me)))

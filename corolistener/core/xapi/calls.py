@@ -138,7 +138,11 @@ def _settle_call(s: XapiScope, each: OpenCall, own: Checkpoint, waited_ms: int) 
     """Return the reply to a call, or None while the call must wait."""
     match each.call:
         case XapiCall.START | XapiCall.REJOIN:
-            return OK if own.stage in JOINED else None if own.stage is HostStage.STARTING else s.xapi.failure
+            if own.stage in JOINED:
+                return OK
+            if own.stage is HostStage.STARTING:
+                return None
+            return s.xapi.failure
         case XapiCall.PROPOSE:
             return _settle_master_proposal(s, waited_ms)
         case XapiCall.EXCLUDE:

@@ -113,7 +113,10 @@ class ControlServer:
             ours.setblocking(False)
         pid, uid, gid = PEERCRED.unpack(ours.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, PEERCRED.size))
         peer = Peer(pid, uid, gid, name)
-        budget = self.budgets[ADMINS if peer.admin else PROGRAMS if peer.privileged else READERS]
+        if peer.admin:
+            budget = self.budgets[ADMINS]
+        else:
+            budget = self.budgets[PROGRAMS if peer.privileged else READERS]
         connection = Connection(ours, peer, budget, self.sessions, self._dispatch_request)
         if budget.try_admit_client(connection):
             connection.start()

@@ -112,6 +112,10 @@ def _link_addresses(seat: Seat, links: Links) -> list[str]:
 
 def _node_row(seat: Seat, roster: Roster, links: Links) -> Member:
     entry = seat.entry
+    if roster.master is None or not seat.member:
+        role = "none"
+    else:
+        role = "master" if entry.id == roster.master else "slave"
     return {
         "id": entry.id,
         "name": entry.name,
@@ -123,7 +127,7 @@ def _node_row(seat: Seat, roster: Roster, links: Links) -> Member:
         "joined": seat.arrival.wall_s or None,
         "leave_reason": seat.gone or None,
         "priority": entry.priority,
-        "role": "none" if roster.master is None or not seat.member else "master" if entry.id == roster.master else "slave",
+        "role": role,
     }
 
 

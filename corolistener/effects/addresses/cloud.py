@@ -72,9 +72,8 @@ class Addresses:
             await self._links.open()
         except (OSError, NetlinkError) as error:
             raise EffectError("open", _describe_error(error)) from error
-        device = self._cloud_device()
+        self._last = self._cloud_device()
         self._known = self._cloud_ip_entries()
-        self._last = device
 
     async def close(self) -> None:
         """Stop announcing the cloud IP, and stop watching for conflicts. The address is not removed from its device."""
@@ -119,9 +118,8 @@ class Addresses:
         except OSError as error:
             raise EffectError(name, f"{action.address.ip} on {action.address.device}: {_describe_error(error)}") from error
         finally:
-            device = self._cloud_device()
+            self._last = self._cloud_device()
             self._known = self._cloud_ip_entries()
-            self._last = device
 
     def _add_and_announce(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)

@@ -18,8 +18,12 @@ def status(data: Directory) -> None:
     """Print the state of the server. Exit with 0 if it accepts writes or soon will, even if it does not answer."""
     me = survey.query_local_server(data).server
     primary = postmaster.accepts_writes(data)
+    if primary:
+        role = "primary"
+    else:
+        role = "standby" if postmaster.find_running_server(data) else "stopped"
     said: dict[str, object] = {
-        "role": "primary" if primary else "standby" if postmaster.find_running_server(data) else "stopped",
+        "role": role,
         "system": me.system if me.position else None,
         "timeline": me.history[-1].timeline if me.position else None,
         "wal": me.position or None,

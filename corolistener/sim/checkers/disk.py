@@ -105,7 +105,10 @@ class DiskChecker(VmRule):
         machine = self.world.machines[node]
         vms = [each.vm for each in self.vm_world.executions.running_on(node) if not each.rogue]
         labelled = {name for name, each in self.vm_world.nodes[node].hypervisor.instances.items() if each.generation}
-        return ", ".join([*sorted(labelled.intersection(vms)), *["the service"] * (machine.service or machine.primary)])
+        running: list[str] = [*sorted(labelled.intersection(vms))]
+        if machine.service or machine.primary:
+            running.append("the service")
+        return ", ".join(running)
 
     def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         node = machine.id

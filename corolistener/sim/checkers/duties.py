@@ -125,7 +125,9 @@ class DutyChecker(Rule):
         )
         for duty in dead:
             first = self.repairs.get((master, duty), 0) <= 1
-            owed[duty] = (NOTICED_MS if first else RETRIED_MS) + CUSTOM_MS * (duty == "service" and bool(s.config.serving.hook))
+            owed[duty] = NOTICED_MS if first else RETRIED_MS
+            if duty == "service" and s.config.serving.hook:
+                owed[duty] += CUSTOM_MS
         return owed
 
     def _is_watching_paused(self, daemon: Daemon) -> bool:

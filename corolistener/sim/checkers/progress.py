@@ -142,7 +142,8 @@ class ProgressChecker(Rule):
             *self._start_order_waits_until(ledger, row),
             *self._boot_waits_until(vm_world, ledger, row),
         ]
-        return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
+        move_ms = MOVE_MS if row.to else 0
+        return None if None in times else max([health.ready_at(), *filter(None, times)]) + move_ms
 
     def _start_order_waits_until(self, ledger: Ledger, row: Placed) -> Iterator[int]:
         """Yield until when the VM waits for earlier VMs of nodes that may be about to appear (safety rule 16)."""

@@ -182,7 +182,12 @@ class Totem:
         inside = self._rings_of(component)
         gone = {node for ring in inside for node in ring.nodes} - component
         if gone or len(inside) > 1:
-            delay = LEAVE_MS if gone and gone <= self.clean else LOSS_MS if gone else MERGE_MS
+            if gone and gone <= self.clean:
+                delay = LEAVE_MS
+            elif gone:
+                delay = LOSS_MS
+            else:
+                delay = MERGE_MS
             self.heap.after(self.chance.draw_between(*delay), partial(self._try_to_form_ring, component))
 
     def _rings_of(self, nodes: Iterable[NodeId]) -> list[Ring]:

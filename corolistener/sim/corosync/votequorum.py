@@ -51,7 +51,7 @@ class QuorumOptions:
 
     def format_conf_lines(self) -> str:
         """Return the lines for the section `quorum`."""
-        found = [f"\texpected_votes: {self.expected}\n"] * bool(self.expected) + [f"\t{flag}: 1\n" for flag in self.flags]
+        found = ([f"\texpected_votes: {self.expected}\n"] if self.expected else []) + [f"\t{flag}: 1\n" for flag in self.flags]
         if self.arbiter:
             found.append(f"\tdevice {{\n\t\tmodel: {ARBITER}\n\t\tvotes: {self.device}\n\t}}\n")
         elif self.device:
@@ -63,9 +63,9 @@ class QuorumOptions:
     def story_arguments(self) -> list[str]:
         """Return these settings as arguments for the story command `nodes`."""
         return [
-            *[f"votes={','.join(map(str, self.votes))}"] * bool(self.votes),
-            *[f"expected={self.expected}"] * bool(self.expected),
-            *[f"device={self.device}"] * bool(self.device),
+            *([f"votes={','.join(map(str, self.votes))}"] if self.votes else []),
+            *([f"expected={self.expected}"] if self.expected else []),
+            *([f"device={self.device}"] if self.device else []),
             *self.flags,
         ]
 

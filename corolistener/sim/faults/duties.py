@@ -50,7 +50,12 @@ def _install_custom_hook(world: World, node: NodeId, words: Sequence[str]) -> No
 
 def _unplug_uplink(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Pull the cable of the cloud IP's device, or of the bridge in `words`. The ring has a network of its own."""
-    device = words[0] if words else world.options.cloud.device if world.options.cloud is not None else "vmbr0"
+    if words:
+        device = words[0]
+    elif world.options.cloud is not None:
+        device = world.options.cloud.device
+    else:
+        device = "vmbr0"
     _set_cable_plugged(world, node, device, False)
     return partial(_set_cable_plugged, world, node, device, True)
 

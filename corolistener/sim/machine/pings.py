@@ -35,7 +35,8 @@ class Pings:
             elif "dns" in faults:
                 finish(Outcome(Result.DONE, facts=tuple((name, UNKNOWN) for name in signs)))
             else:
-                self.heard += [(self.heap.now, action.node)] * (ALIVE in signs.values())
+                if ALIVE in signs.values():
+                    self.heard += [(self.heap.now, action.node)]
                 finish(Outcome(Result.DONE, facts=tuple(signs.items())))
 
         if "ping" not in faults:

@@ -113,7 +113,7 @@ class Plan:
         return [
             f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then {then}",
             *self._setup_commands(),
-            *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
+            *(["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] if self.weights else []),
         ]
 
     def format_as_story(self, reason: str) -> str:
@@ -121,7 +121,8 @@ class Plan:
         absent = "".join(f" n{node}" for node in self.absent)
         ends = [f"until {self.ends}ms"]
         ends += [f"lose-as-planned {self.seed}"] if self.loses else [f"heal-everything{absent}", f"settle-for-good{absent}"]
-        ends += [f"outage {self.outage}"] * bool(self.outage)
+        if self.outage:
+            ends += [f"outage {self.outage}"]
         return "\n".join(
             [*(f"# {line}" for line in reason.splitlines()), "", *self._setup_commands(), *map(str, self.entries), *ends, ""]
         )
@@ -134,22 +135,22 @@ class Plan:
             "replication=" + ",".join(self.replication),
             f"seed={self.seed}",
             *(f"{field.name}={getattr(o.timing, field.name)}" for field in changed),
-            *["keep"] * (o.on_takeover is OnTakeover.KEEP),
+            *(["keep"] if o.on_takeover is OnTakeover.KEEP else []),
             *["database"] * o.database,
             *["postgresql"] * o.serving.promotes,
-            *[f"commits={o.commits}"] * (o.commits is not None),
+            *([f"commits={o.commits}"] if o.commits is not None else []),
             *["manager"] * o.serving.relocates,
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
-            *[f"repeats={o.repeats}"] * bool(o.repeats),
-            *["disk"] * (o.disk is not None),
+            *([f"repeats={o.repeats}"] if o.repeats else []),
+            *(["disk"] if o.disk is not None else []),
             *(["arbiter", f"prefer={o.disk.prefer}"] if o.disk is not None and o.disk.arbiter else []),
             *o.quorum.story_arguments(),
-            *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
+            *([f"later={','.join(f'n{node}' for node in self.later)}"] if self.later else []),
         ]
         return [
             f"nodes {len(self.priorities)} {' '.join(words)}",
-            *[f"vms {' '.join(self.vms)}"] * bool(self.vms),
+            *([f"vms {' '.join(self.vms)}"] if self.vms else []),
             *["quorum-first"] * self.quorum_first,
             *(f"power-at {when}ms n{node}" for when, node in self.boots),
         ]
@@ -247,7 +248,7 @@ def _draw_boot_times(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int,
 
 def _zero_excluded_weights(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
     """Set the weights of the excluded faults to 0. If no fault remains, use only `cut`."""
-    left = tuple((name, weight * (name not in excluded)) for name, weight in weights)
+    left = tuple((name, 0 if name in excluded else weight) for name, weight in weights)
     return left if any(weight for _, weight in left) else (("cut", 1),)
 
 
@@ -298,8 +299,11 @@ def _draw_installation(
 
 def _draw_fault_weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int], ...]:
     share = dice.choice(SHARES)
-    drawn = tuple((name, each.weight * dice.choice((1, 1, 1, 3)) * (dice.random() < share)) for name, each in faults.items())
-    return drawn if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
+    drawn = []
+    for name, each in faults.items():
+        weight = each.weight * dice.choice((1, 1, 1, 3))
+        drawn.append((name, weight if dice.random() < share else 0))
+    return tuple(drawn) if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
 
 
 def _draw_fault_entry(
@@ -310,7 +314,12 @@ def _draw_fault_entry(
     fault = ALL_FAULTS[name]
     node = f"n{dice.choice(nodes)}"
     when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
-    target = f"{MASTER}|{node}" if dice.random() < 0.5 else IT if when is not None else node
+    if dice.random() < 0.5:
+        target = f"{MASTER}|{node}"
+    elif when is not None:
+        target = IT
+    else:
+        target = node
     lasts = dice.choice(fault.lasts) if fault.lasts else None
     return Entry(now, name, target, fault.words(dice, nodes), lasts, when)
 
@@ -319,7 +328,7 @@ def _draw_identity_faults(dice: Random, nodes: list[NodeId], now: int, ends: int
     """Generate a few faults that change VM identities. The fault `vm-hidden` restarts a daemon, so it is omitted if `excluded`
     contains the faults that kill daemons."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
-    weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
+    weights = tuple((name, 0 if name in barred else fault.weight) for name, fault in IDENTITY_FAULTS.items())
     return [_draw_fault_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
 
 

@@ -49,7 +49,7 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
     memory = ",".join(f"{max(tight + dice.randint(-4, 8), 8)}G" for _ in nodes)
     fencing = dice.choice(FENCING)
     words = [*fencing, f"memory={memory}", f"boots={dice.choice(('5s', '20s', '20s', 'never'))}"]
-    words += [f"limit={max(2, count)}"] * (dice.random() < 0.2) + [f"parallel={dice.choice((1, 4))}"]
+    words += ([f"limit={max(2, count)}"] if dice.random() < 0.2 else []) + [f"parallel={dice.choice((1, 4))}"]
     room = {node: int(text.removesuffix("G")) for node, text in zip(nodes, memory.split(","), strict=True)}
     created = []
     for number, size in enumerate(sizes, 1):
@@ -61,7 +61,7 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
         created.append(
             Entry(at, "vm-created", f"n{node}", (f"v{number}", f"memory={size}G", *_draw_vm_policy_words(dice, nodes, node)))
         )
-    words += [f"shutdown={dice.choice(('migrate', 'migrate', 'stop', 'refuse'))}"] + ["locks"] * (dice.random() < 0.5)
+    words += [f"shutdown={dice.choice(('migrate', 'migrate', 'stop', 'refuse'))}"] + (["locks"] if dice.random() < 0.5 else [])
     excluded = TRUSTING if "suspend" in " ".join(fencing) else frozenset()
     if "weak" not in fencing:
         excluded |= {"machine-suspended"}
