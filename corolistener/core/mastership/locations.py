@@ -36,13 +36,11 @@ def call_placed_hook_if_due(s: MastershipScope, now: Instant) -> None:
     if now >= locations.refresh_at:
         locations.forget_known()
         locations.refresh_at = Instant(now + REFRESH_MS)
-    if locations.compared != s.replica.version:
-        _pass_changed_placements(s)
+    _pass_changed_placements(s)
 
 
 def _pass_changed_placements(s: MastershipScope) -> None:
     locations = s.delegation.locations
-    locations.compared = s.replica.version
     rows = s.replica.ledger.placements
     before, locations.known = locations.known, {name: (row.vm.uuid, row.node) for name, row in rows.items()}
     if changed := tuple(rows[name] for name in sorted(rows) if before.get(name) != locations.known[name]):

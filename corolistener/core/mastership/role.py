@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from corolistener.core.model.config import Timing
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.lifecycle import Phase
-from corolistener.core.model.rows import Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.messages import Able
@@ -194,12 +193,10 @@ class Locations:
     """The state of the calls to the hook `placed`.
 
     - `known`: the UUID and the node of each VM, as the manager has confirmed them or is being told by the call in flight.
-    - `compared`: the version of the ledger from which `known` was taken.
     """
 
     ticket: Ticket | None = None
     known: dict[VmName, tuple[str, NodeId]] = field(default_factory=dict)
-    compared: Version | None = None
     failures: int = 0
     again_at: Instant = Instant(0)
     refresh_at: Instant = Instant(0)
@@ -207,7 +204,6 @@ class Locations:
     def forget_known(self) -> None:
         """Make the next call pass all VMs."""
         self.known = {}
-        self.compared = None
         self.refresh_at = Instant(0)
 
 
