@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-from corolistener.coroconf import fabric_agents
+from corolistener.coroconf import powerless
 from corolistener.coroconf.edit import add_sections
 from corolistener.coroconf.facts import LINKS
 from corolistener.coroconf.problems import Severity
@@ -29,7 +29,7 @@ OBSOLETE = frozenset(("version", "nodeid", "transport", "vsftype", "threads", "n
 """Keys that are not converted, because corosync 3 ignores them or interprets their values differently from cman."""
 SUBSYSTEMS = frozenset(("CFG", "CPG", "MAIN", "QUORUM", "SERV", "SYNC", "TOTEM"))
 """The log subsystems of OpenAIS that corosync 3 still has."""
-POWERLESS = fabric_agents.POWERLESS
+POWERLESS = powerless.POWERLESS
 """Fence agents that do not power a node off. A method with such an agent is left out."""
 ADVICE = {
     "quorumd": "there is no quorum disk: use corosync-qdevice, or register_quorum_device() of corolistener.client",
@@ -299,7 +299,7 @@ def _convert_fence_methods(work: _Work, node: Element, number: str) -> Iterator[
         for call in [_consume_agent_options(work, device) for device in work.consume_elements("device", method)]:
             action = call.pop("action", call.pop("option", "reboot")).lower()
             devices.setdefault(frozenset(call.items()), (call, set()))[1].add(action)
-        if weak := next((call["agent"] for call, _ in devices.values() if fabric_agents.is_powerless(call["agent"])), ""):
+        if weak := next((call["agent"] for call, _ in devices.values() if powerless.is_powerless(call["agent"])), ""):
             work.notes.append(f"{which}: {weak} does not switch the node off; use a watchdog, or `fence --confirm`")
         elif any(actions.isdisjoint(("off", "reboot")) for _, actions in devices.values()):
             work.notes.append(f"{which}: one of its devices has neither the action off nor reboot")

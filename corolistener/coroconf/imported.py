@@ -3,7 +3,7 @@
 from corolistener.coroconf.addresses import parsed
 from corolistener.coroconf.edit import remove
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.initial_conf import PRIORITY
+from corolistener.coroconf.first import PRIORITY
 from corolistener.coroconf.problems import Problem, Severity
 from corolistener.coroconf.rewrite import with_node_edited, with_priorities, with_setting, with_version
 from corolistener.coroconf.tree import Document, parse

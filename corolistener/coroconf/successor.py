@@ -2,11 +2,11 @@
 
 from difflib import unified_diff
 
+from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.rewrite import with_node_removed
 from corolistener.coroconf.tree import Section, decoded, parse
 from corolistener.coroconf.validate import new_errors
-from corolistener.coroconf.validate_values import refusals
 from corolistener.errors import ConfigError
 
 UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node.replication", "ihttpd"))

@@ -8,6 +8,7 @@ votequorum.c of corosync 3.1.7. `corosync -t` checks only the rules of the first
 from collections import Counter
 from collections.abc import Iterator
 
+from corolistener.coroconf.accept import misplaced, refusals
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.lines import remark
 from corolistener.coroconf.problems import Problem, Severity, error, line_of, number, warning
@@ -16,7 +17,6 @@ from corolistener.coroconf.validate_claims import claim_problems
 from corolistener.coroconf.validate_logging import logging_problems
 from corolistener.coroconf.validate_nodes import node_problems
 from corolistener.coroconf.validate_totem import totem_problems
-from corolistener.coroconf.validate_values import misplaced, refusals
 from corolistener.coroconf.validate_words import word_problems
 from corolistener.errors import ConfigError
 

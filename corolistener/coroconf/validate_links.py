@@ -7,12 +7,12 @@ if it has a key in such a section, or a ringN_addr in the nodelist. With udp, on
 from collections.abc import Iterator, Mapping
 from ipaddress import ip_address
 
+from corolistener.coroconf.accept import RULES
 from corolistener.coroconf.addresses import family
 from corolistener.coroconf.facts import LINKS
 from corolistener.coroconf.problems import Problem, error, info, line_of, warning
 from corolistener.coroconf.tree import Document, Entry, Section
 from corolistener.coroconf.validate_addresses import needed_family, ring_addresses
-from corolistener.coroconf.validate_values import RULES
 
 STORED = {*RULES["totem.interface"], "bindnetaddr", "mcastaddr", "broadcast", "knet_transport"} - {"linknumber"}
 """Keys that corosync stores per link."""

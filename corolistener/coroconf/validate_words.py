@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from difflib import SequenceMatcher
 from functools import lru_cache
 
+from corolistener.coroconf.accept import RULES
 from corolistener.coroconf.problems import Problem, info, warning
 from corolistener.coroconf.tree import Document, Entry, Section
 from corolistener.coroconf.validate_logging import AT_THE_TOP, EVERYWHERE
-from corolistener.coroconf.validate_values import RULES
 
 ALIKE = 0.7
 """The minimum similarity (difflib ratio, 0 to 1) at which a known word is suggested for a mistyped word."""

@@ -18,7 +18,7 @@ from corolistener.cli.hooks import hooks
 from corolistener.cli.setup import config, node
 from corolistener.cli.vms import vm
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.initial_conf import first_file
+from corolistener.coroconf.first import first_file
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems

@@ -3,7 +3,7 @@
 import os
 
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.initial_conf import is_distributions
+from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import parse
 from corolistener.effects.keys import keys
 from corolistener.errors import ConfigError, MissingError

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 
 from corolistener.core.model.config import ProofKind
-from corolistener.coroconf.fabric_agents import is_powerless
+from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts, agents, trial
 from corolistener.effects.fencing.agent_facts import Facts, normalize_option_name
 from corolistener.errors import EffectError, RequestRefused

@@ -12,7 +12,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.cli.settings import agent_vetting, changing
 from corolistener.cli.settings.changing import Version
 from corolistener.core.protocol import commands
-from corolistener.coroconf.fabric_agents import is_powerless
+from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions

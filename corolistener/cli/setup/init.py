@@ -38,7 +38,7 @@ from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
 from corolistener.confchange.reading import config_id, parse_cluster
 from corolistener.coroconf.facts import QNETD_PORT, Facts, qnetd_of, read_facts
-from corolistener.coroconf.initial_conf import first_file
+from corolistener.coroconf.first import first_file
 from corolistener.coroconf.rewrite import ARBITER_SYNC_MS, DEVICE_SYNC_MS, with_device
 from corolistener.coroconf.tree import parse
 from corolistener.effects.disk.formatting import Formatting

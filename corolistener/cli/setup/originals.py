@@ -10,7 +10,7 @@ from corolistener.cli.common import libvirt_defaults
 from corolistener.cli.hooks import hooks
 from corolistener.cli.setup import qdevice_client
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.initial_conf import is_distributions
+from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import parse
 from corolistener.effects.vm.settings import hypervisor_kind_of
 from corolistener.errors import ConfigError, EffectError

@@ -24,7 +24,7 @@ from corolistener.cli.hooks import hooks, vmmanager_link
 from corolistener.cli.setup import mirroring, originals, qdevice_client, verdict
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
-from corolistener.coroconf.initial_conf import is_distributions
+from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
 from corolistener.corosync.errors import CsError, LibraryUnavailable, NotExist
 from corolistener.diagnosis.problems import fetch_diagnosis

@@ -34,7 +34,7 @@ def _parse_addresses(text: str) -> tuple[str, ...]:
 
 def _run_corosync(args: argparse.Namespace) -> int:
     from corolistener.cli.setup import steps
-    from corolistener.coroconf.initial_conf import pool_file
+    from corolistener.coroconf.first import pool_file
     from corolistener.effects.xapi import xhad_conf
     from corolistener.settings.schema import shipped_file_path
 

@@ -22,7 +22,7 @@ from typing import NamedTuple, Protocol
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import CancelFence, Fence
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.coroconf.fabric_agents import is_powerless
+from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts
 from corolistener.effects.fencing.agent_facts import Facts
 from corolistener.errors import EffectError

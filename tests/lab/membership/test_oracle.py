@@ -20,12 +20,12 @@ from hypothesis import strategies as st
 from unit.coroconf.files import SEED, accepted, refused
 from unit.coroconf.strategies import clusters, layouts, meanings, spoiled
 
+from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.problems import Problem, Severity
 from corolistener.coroconf.rewrite import NodeSpec, with_node_added, with_node_removed, with_priorities, with_version
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
-from corolistener.coroconf.validate_values import refusals
 from corolistener.errors import ConfigError
 from lab.cluster import Cluster, wait_for
 

@@ -5,11 +5,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.problems import Problem, Severity
 from corolistener.coroconf.tree import Document, parse
 from corolistener.coroconf.validate import new_errors, problems
-from corolistener.coroconf.validate_values import refusals
 from corolistener.errors import ConfigError
 
 from .files import SEED, accepted, judged
