@@ -27,7 +27,7 @@ ACCESS = {"read": os.O_RDONLY, "write": os.O_RDWR | os.O_DSYNC, "exclusive": os.
 ACCESS["shared"] = ACCESS["write"]
 PROGRESS = b"."
 PROGRESS_S = 0.02
-"""Sent when a call has returned, but at most once in this time. So the caller can limit each call, not their sum."""
+"""PROGRESS is sent when a call has returned, but at most once in this time. So the caller can limit each call."""
 NO_FILE = -1
 MISSING = "No such file or directory: check the path and the mount; `corolistener disk format DEVICE` replaces a deleted file"
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"

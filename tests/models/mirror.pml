@@ -1,4 +1,4 @@
-/* A mirrored disk (core/mirrors/rules.py, tending.py, deciding.py; safety rule 52), on DRBD 8.4 as in Linux 6.1.
+/* A mirrored disk (core/mirrors/rules.py, local_copies.py, row_changes.py; safety rule 52), on DRBD 8.4 as in Linux 6.1.
  *
  * Two hosts and one VM. Checked: the invariant; no guest reads stale data; no stale copy is the source of a resync; no split brain;
  * no write of an old instance lands after a takeover. When no step is left, the VM runs and both copies count, unless NEEDS_OPERATOR.
@@ -491,7 +491,7 @@ active [2] proctype host() {
     NEVER("reached", WITNESS)
 #endif
 
-    /* tending.py */
+    /* local_copies.py */
     STEP("reports", away != ME && !(my.said && SAID_ROLE && SAID_DISK && my.said_stand == STAND), report())
     STEP("lists", my.paired != PAIRED, my.paired = PAIRED)
     STEP("permits", !my.permit && STAND == HOLDS, my.permit = 1)
@@ -506,7 +506,7 @@ active [2] proctype host() {
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || ((EXCLUDED || my.disk == DISKLESS) && !LINKED(my))), demote())
 
-    /* deciding.py, and the placement */
+    /* row_changes.py, and the placement */
     STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && (!OTHER_WRITES || LEFT_BEHIND))), name(ME))
     STEP("returns the row", my.said_stand == RETURNS && its.said, name(NOBODY))
     STEP("ends its exclusion", BUG == TARGET_RETURNS && EXCLUDED && my.disk == GOOD && PEER_GOOD(my) && !its.permit, name(NOBODY))

@@ -59,8 +59,8 @@ class Bar:
 
     def show(self, line: str, share: float | None) -> None:
         """`share` is the part of the work that is done, from 0 to 1. With None, the bar only shows activity."""
-        # the work is done only when the bar is gone
         self._line = line
+        # the work is done only when the bar is gone
         self._share = share and min(share, 0.99)
         if not self._live.is_started:
             self._live.start()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from corolistener.answers.vms import Vms
 from corolistener.cli.common import session
 from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
@@ -179,7 +180,7 @@ def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[
     shown = sorted(waiting)[:VMS_MOST]
     with session.open_reader(config) as daemon:
         names = vm_text.node_names(daemon.status()["nodes"])
-        found = daemon.request("vms", {"names": shown})
+        found: Vms = daemon.request("vms", {"names": shown})
     yield ""
     rows = [
         (vm["name"], vm_text.node_name(names, vm["node"]), "; ".join(vm_text.describe_problems(vm, names)))

@@ -32,8 +32,6 @@ class Promise:
             self.rejoining = None
         elif self.rejoining is None:
             self.rejoining = now
-        else:
-            self.rejoining = self.rejoining
         if leased:
             self.since = None
         if admitted:

@@ -96,8 +96,8 @@ def advance_committed_index(s: LedgerScope) -> None:
     replica = s.replica
     if not replica.open:
         return
-    # acknowledgements up to this index cannot advance the committed index
     version = replica.version
+    # acknowledgements up to this index cannot advance the committed index
     least = replica.committed
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and is_same_term(ack, version)]
     if not acks or not can_commit(s, {node for _, node in acks}):

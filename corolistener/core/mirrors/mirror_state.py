@@ -13,7 +13,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 
 def refresh_from_ledger(s: MirrorsScope) -> None:
-    """Read the rows again if the ledger has changed."""
+    """Read the rows from the ledger."""
     known = s.mirrors
     rows = mirrors.rows_of(s.replica.ledger)
     unchanged = {name: at for name, at in known.changed.items() if known.rows[name] == rows.get(name)}

@@ -122,8 +122,8 @@ class _Stamps:
     """
 
     def __init__(self, path: str, changed: Callable[[], None]) -> None:
-        # a wait for an Event costs twice as much
         self._path = path
+        # a wait for an Event costs twice as much
         self._closed = queue.SimpleQueue[None]()
         self._changed = partial(asyncio.get_running_loop().call_soon_threadsafe, changed)
         self.last: tuple[int, ...] = ()

@@ -22,8 +22,8 @@ AGAIN_S = 0.02
 
 class _Process:
     def __init__(self, parent: int, started: int) -> None:
-        # `started` counts clock ticks since the boot
         self.parent = parent
+        # `started` counts clock ticks since the boot
         self.started = started
 
 

@@ -95,8 +95,8 @@ def _draw_vm_policy_words(dice: Random, nodes: list[NodeId], node: NodeId) -> li
 # -- Gives some random runs with VMs a heartbeat disk, and draws its faults.
 
 
-FIRST_SEED = 1_000_000
 SHARE = 0.35
+FIRST_SEED = 1_000_000
 """Lower seeds have no disk: tests name them, and a disk would change their runs."""
 
 

@@ -340,7 +340,11 @@ def test_an_operation_in_flight_opens_the_hook_only_if_it_is_our_start():
 
 @pytest.mark.parametrize(
     ("room", "check"),
-    [("activation", "why_volumes_not_ready"), ("mirrored", "why_mirrors_not_ready"), ("standing", "why_files_not_ready")],
+    [
+        ("activation", "why_volumes_not_ready"),
+        ("mirror_access", "why_mirrors_not_ready"),
+        ("copy_status", "why_files_not_ready"),
+    ],
 )
 def test_nothing_arrives_before_its_disks_and_its_state(monkeypatch, room, check):
     side = Side(TARGET, row=MOVING)
