@@ -132,7 +132,7 @@ class MembershipScope:
         return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
 
     def log_if_changed(self, key: str, code: NoteCode, **fields: object) -> None:
-        """Write a log entry, unless it repeats the previous entry with the same key."""
+        """Write a log entry, unless it repeats the previous entry with the same key. Each rule needs a key of its own."""
         text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
         if self.out.told.get(key) != text:
             self.out.told[key] = text

@@ -105,7 +105,8 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
         row = owed_vms[placement.vm.name]
         anew = replace(home_marks.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
-        s.out.told.pop(f"vm-{placement.vm.name}", None)
+        for topic in ("vm", "stranded", "failing"):
+            s.out.told.pop(f"{topic}-{placement.vm.name}", None)
         choices.log_chosen_node(s.out, placement, "node-lost")
         s.out.log(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found

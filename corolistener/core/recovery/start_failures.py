@@ -45,7 +45,7 @@ def _move_after_failed_resumes(s: RecoveryScope, row: Placed, why: str, now: Ins
             begin_move(s, row, choices.log_chosen_node(s.out, planned.placements[0], "given-up"), live=False), tried=tried
         )
     s.log_if_changed(
-        f"vm-{row.vm.name}",
+        f"failing-{row.vm.name}",
         NoteCode.VM_NOT_MOVED,
         vm=row.vm.name,
         why=f"{why}; elsewhere: {inputs.format_refusals(planned.owed[0].refusals)}",
@@ -64,7 +64,7 @@ def _place_elsewhere_or_retry(s: RecoveryScope, row: Placed, why: str, now: Inst
         s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
         return replace(row, node=to, generation=generation, tried=tried)
     s.log_if_changed(
-        f"vm-{row.vm.name}",
+        f"failing-{row.vm.name}",
         NoteCode.VM_NO_ROOM,
         vm=row.vm.name,
         why=f"{why}; elsewhere: {inputs.format_refusals(planned.owed[0].refusals)}",

@@ -62,7 +62,7 @@ def _plan_and_begin_moves(s: RecoveryScope, node: NodeId, rows: list[Placed], mo
     named = {row.vm.name: row for row in rows}
     for each in planned.owed:
         why = f"its storage has failed; elsewhere: {inputs.format_refusals(each.refusals)}"
-        s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
+        s.log_if_changed(f"stranded-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
     return {
         each.vm.name: migration.begin_move(s, named[each.vm.name], choices.log_chosen_node(s.out, each, "storage"), live)
         for each in migration.first_placements_with_groups(planned, most)
