@@ -112,7 +112,10 @@ def test_a_restarted_daemon_gets_whole_inventories_and_changes_go_on() -> None:
 
 @pytest.mark.long
 def test_many_vms_are_reported_by_changes_and_defined_in_batches() -> None:
-    made = crowded(60)
+    made = crowded(30)
+    for number in range(40):
+        create(made, f"late{number}", N2)
+    made.pass_time(3000)
     assert {InventoryChange, Definitions} <= made.sent.keys()
     assert_all_know_all(made)
 

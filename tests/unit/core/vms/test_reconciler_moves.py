@@ -251,7 +251,7 @@ def test_a_users_job_is_aborted_if_its_target_has_no_daemon():
 
 
 def test_the_consent_waits_for_what_the_target_must_prepare(monkeypatch):
-    monkeypatch.setattr(reconciler.mirrored, "check_operation_may_begin", lambda *_: False)
+    monkeypatch.setattr(reconciler.mirror_access, "check_operation_may_begin", lambda *_: False)
     side = source()
     side.sees(RUNNING, job=JOB)
     side.records(BY_USER)
