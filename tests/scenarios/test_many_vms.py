@@ -16,6 +16,7 @@ from corolistener.core.protocol.events import DefinitionSeen, Delivered, Departu
 from corolistener.core.protocol.messages import Definitions, Hello
 from corolistener.core.vms import inventory
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.runs import seeds
 from corolistener.sim.world.options import GIB, STORAGE
 from corolistener.sim.world.world import World
@@ -49,7 +50,9 @@ def miss(made: World, node: NodeId, hellos: int = 0) -> list[Inventory]:
     """Keep one change of n2 from the node. Return a list that gets the node's view of n2 after each later change.
 
     With `hellos`, also hold back the other Hellos of one state exchange, until the next change has come.
+    The nodes then disagree, as they must. So the caller checks their agreement at the end.
     """
+    made.checker.rules[:] = [each for each in made.checker.rules if not isinstance(each, AgreementChecker)]
     core, seen, missed, held = made.daemons[node].pump.core, list[Inventory](), [], []
     step = core.step
 
