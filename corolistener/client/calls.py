@@ -149,8 +149,7 @@ def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | N
     any method of the client. dispatch() does not subscribe to events.
     """
     yield from self.arrival(self.waiting, timeout)
-    count = 0
-    most = self.waiting()
+    count, most = 0, self.waiting()
     while count < most and self.waiting():
         count += 1
         callback(self.take())

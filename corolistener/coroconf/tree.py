@@ -178,9 +178,7 @@ class _Open:
     """A section whose closing brace has not been read yet."""
 
     def __init__(self, path: str, name: str, line: int) -> None:
-        self.path = path
-        self.name = name
-        self.line = line
+        self.path, self.name, self.line = path, name, line
         self.items: list[Entry | Section] = []
 
     def child_path(self, name: str) -> str:

@@ -104,9 +104,7 @@ class Speech:
     """
 
     def __init__(self, me: NodeId, pid: int = 0, decode: Decode = wire.decode) -> None:
-        self.me = me
-        self.pid = pid
-        self.decode = decode
+        self.me, self.pid, self.decode = me, pid, decode
         self.waiting: deque[tuple[Message, bytes]] = deque()
         self.beat: Frame | None = None
         self.long: Long | None = None
@@ -301,6 +299,5 @@ class Speech:
         """
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):
-            message = self.long.message
-            self.long = None
+            message, self.long = self.long.message, None
             self.waiting.appendleft((message, self._encode(message)))

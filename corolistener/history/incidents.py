@@ -65,12 +65,7 @@ NEAR_MS = 600_000
 """A survivor logs LEFT_BEHIND within this time of the loss. The host may outlive its daemon, and the quorum may come late."""
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
-NODES = "nodes"
-POWER = "power"
-DUTY = "duty"
-HANDOVER = "handover"
-UPLINK = "uplink"
-RING_LINK = "ring-link"
+NODES, POWER, DUTY, HANDOVER, UPLINK, RING_LINK = "nodes", "power", "duty", "handover", "uplink", "ring-link"
 STORAGE = "storage"
 CRASHED = "crash"
 """The kinds of failures."""
@@ -212,15 +207,13 @@ class Step(NamedTuple):
 
 def group_incidents(rows: Sequence[Row]) -> list[Incident]:
     """Return the incidents, oldest first. `rows` contains the events whose codes are in MARKS."""
-    about = defaultdict[tuple[str, str], list[Row]](list)
-    marks = defaultdict[str, list[Mark]](list)
+    about, marks = defaultdict[tuple[str, str], list[Row]](list), defaultdict[str, list[Mark]](list)
     for row in sorted(rows, key=lambda each: (each["node"], each["boot_ms"])):
         if row["code"] in (LOSS, FAILURE):
             marks[row["fields"]["incident"]].append(Mark.from_row(row))
         else:
             about[row["code"], row["fields"]["incident"]].append(row)
-    found = list[Incident]()
-    owners = dict[str, Incident]()
+    found, owners = list[Incident](), dict[str, Incident]()
     for part in sorted(marks, key=incident_sort_key):
         own = sorted(marks[part], key=_mark_sort_key)
         incident = next((owners[each.first] for each in own if each.first in owners), None)
@@ -333,8 +326,7 @@ def _aligned_start_times(incident: Incident, boots: dict[Boot, list[Row]]) -> di
     """Return the incident's start time on each monotonic clock. There is one such clock for each node and boot."""
     heard = _recorded_start_times(incident)
     shared = {boot: _simultaneous_event_times(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
-    zeros = dict[Boot, int]()
-    times = dict[tuple[str | None, str], int]()
+    zeros, times = dict[Boot, int](), dict[tuple[str | None, str], int]()
     for witness, began in heard.items():
         joined = {witness: began} if witness not in zeros else {}
         while joined:
@@ -350,8 +342,7 @@ def _simultaneous_event_times(rows: Sequence[Row], since: int) -> dict[tuple[str
 
     Events before `since` are ignored, because they can be weeks old and the clocks have drifted since then.
     """
-    found = {}
-    connected = True
+    found, connected = {}, True
     for each in rows:
         code = each["code"]
         # Skip the first `ring` event after the daemon connects to corosync, because that ring may have formed much earlier.

@@ -8,10 +8,7 @@ import logging
 from logging import DEBUG
 from typing import NamedTuple
 
-INFO = logging.INFO
-WARNING = logging.WARNING
-ERROR = logging.ERROR
-CRITICAL = logging.CRITICAL
+INFO, WARNING, ERROR, CRITICAL = logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL
 
 
 class Entry(NamedTuple):

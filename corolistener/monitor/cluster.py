@@ -91,16 +91,12 @@ class NodeRow(NamedTuple):
 
 def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
-    names = vm_text.node_names(status["nodes"])
-    found = []
+    names, found = vm_text.node_names(status["nodes"]), []
     for node in cluster_and_node_facts(status, list(snapshot.carriers.values()))[1]:
-        level = node_problem_level(status["problems"], node["id"])
-        carrier = node["carrier"]
-        used = None
+        level, carrier, used = node_problem_level(status["problems"], node["id"]), node["carrier"], None
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)
-        state = node_text.describe_state(node, status, level)
-        master = node["id"] == status["master"]
+        state, master = node_text.describe_state(node, status, level), node["id"] == status["master"]
         (argument,) = shlex.split(commands.node_argument(node["id"], names))
         found.append(NodeRow(node["id"], names[node["id"]], state, LEVELS[level], master, used, node, argument))
     return found

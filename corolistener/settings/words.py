@@ -54,8 +54,7 @@ def parse_duration(text: str, unit: str, bare: str | None = None) -> Fraction:
     `bare` is the unit of a number that has no unit; by default `unit`. With "", such a number is refused.
     """
     bare = unit if bare is None else bare
-    rest = " ".join(text.split())
-    total = Fraction()
+    rest, total = " ".join(text.split()), Fraction()
     terms = 0
     while len(rest) <= DURATION_MOST and (term := TERM.match(rest)):
         rest = rest[term.end() :]

@@ -161,8 +161,7 @@ def poll_until_done(timeout_s: float, look: Callable[[], Seen], hint: str) -> in
 
     Unlike `wait`, this does not connect to the daemon. Exceptions from `look` propagate to the caller.
     """
-    ends = time.monotonic() + timeout_s
-    progress = Progress()
+    ends, progress = time.monotonic() + timeout_s, Progress()
     try:
         while True:
             seen = look()
@@ -231,5 +230,4 @@ class Progress:
             self._bar.close()
         if self._draws and self.last:
             print(replace_control_characters(self.last), flush=True)
-        self._bar = None
-        self.last = ""
+        self._bar, self.last = None, ""

@@ -196,8 +196,7 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
     with survey.open_for_reading(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
         found, moved = survey.watch_heartbeats(raw, BEATS * settings.disk.beat_ms / 1000)
     nodes = [_slot_output(each, each.node in moved) for each in found.slots]
-    table = found.table
-    problem = disk_checks.why_foreign(settings, found.table)
+    table, problem = found.table, disk_checks.why_foreign(settings, found.table)
     cells = [each.cell for each in found.slots if each.cell is not None]
     winners, without = winners_and_left_out(cells)
     if args.json:
@@ -234,8 +233,7 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
 
 
 def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
-    cell = slot.cell
-    record = None
+    cell, record = slot.cell, None
     if cell is not None:
         record = outputs.DiskRecord(
             time=slot.time,
@@ -250,15 +248,11 @@ def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
             watchdog_ms=cell.watchdog_ms,
             given_up=bool(cell.answered),
         )
-    if cell is not None:
-        heartbeat = "moves" if moved else "still"
-    else:
-        heartbeat = "unreadable" if slot.damaged else "unused"
     return outputs.DiskSlot(
         slot=slot.number,
         id=slot.node,
         name=slot.name,
-        heartbeat=heartbeat,
+        heartbeat=("moves" if moved else "still") if cell is not None else "unreadable" if slot.damaged else "unused",
         damaged=slot.damaged,
         asked_by=slot.mail.by if slot.mail is not None else None,
         record=record,
@@ -266,9 +260,7 @@ def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
 
 
 def _slot_row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
-    record = slot["record"]
-    written = "-"
-    says = []
+    record, written, says = slot["record"], "-", []
     if record is not None:
         written = "-" if record["time"] is None else time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record["time"]))
         running = {None: "VMs unknown", 0: "no VM runs", 1: "1 VM runs"}.get(record["running"], f"{record['running']} VMs run")

@@ -37,9 +37,7 @@ def report_and_track_paths(s: DiskScope, now: Instant) -> None:
     """Report this node's path when it has changed, and log the members that have lost theirs."""
     disk = s.disk
     if s.guard.diskless:  # forget the disk of a former state file
-        disk.slow = False
-        disk.reports = {}
-        disk.apart = {}
+        disk.slow, disk.reports, disk.apart = False, {}, {}
     if not s.has_disk:
         return
     _report_own_path(s)
@@ -51,7 +49,7 @@ def report_and_track_paths(s: DiskScope, now: Instant) -> None:
 
 
 class DiskReportKey(NamedTuple):
-    """This node reports its path again when the key changes."""
+    """Memo key: this node reports its path again when the key changes."""
 
     report: DiskReport
     epoch: Epoch

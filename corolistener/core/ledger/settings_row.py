@@ -13,8 +13,7 @@ from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.config import NO_SETTINGS, ConfigId
 from corolistener.core.model.later import Extra
 
-KIND = "settings"
-KEY = "shared"
+KIND, KEY = "settings", "shared"
 
 
 def row_for_version(config: ConfigId) -> Extra:

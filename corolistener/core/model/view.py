@@ -37,7 +37,7 @@ class Epoch:
 
 
 class AbsenceKey(NamedTuple):
-    """A node that stands aside declares itself absent again when the key changes."""
+    """Memo key: a node that stands aside declares itself absent again when the key changes."""
 
     ring: RingId
     epoch: Epoch

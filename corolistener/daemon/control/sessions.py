@@ -123,8 +123,7 @@ class Sessions:
         require_line("name", name, NAME_MOST)
         session.name = name or session.name
         if not session.subscribed:
-            session.subscribed = True
-            session.voter = voter
+            session.subscribed, session.voter = True, voter
             for callback in self.on_subscribe:
                 callback(session)
         return {"voter": session.voter}

@@ -83,9 +83,7 @@ class _Handles:
             self._running = f"runtime.members.{self._me}.config_version"
             for key in (*TIMERS, self._running, RELOADING):
                 self.map.track_add(key)
-            found = self.read_timers()
-            self.runs = self.read_running_config()
-            self.found = found
+            self.found, self.runs = self.read_timers(), self.read_running_config()
             """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
             them to handle the group's first messages."""
             self.votes.trackstart(current=False)
@@ -147,8 +145,7 @@ class _Handles:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
         self.map.await_turn()  # during a synchronisation, the votes are partly those of the previous ring
         each: dict[NodeId, int] = {}
-        info = None
-        unserved = []
+        info, unserved = None, []
         for node in sorted(self._listed | set(nodes)):
             try:
                 info = self.votes.getinfo(node)
@@ -182,9 +179,7 @@ class Membership:
     """
 
     def __init__(self, post: Callable[[list[Heard]], None], timers: Callable[[Timers], None], log: Log) -> None:
-        self._post = post
-        self._told_timers = timers
-        self._log = log
+        self._post, self._told_timers, self._log = post, timers, log
         self._handles: _Handles | None = None
         self._watched: list[int] = []
         self._counted: events.VotesCounted | None = None
@@ -208,8 +203,7 @@ class Membership:
         After leave_group_for_good() has been called, this method only polls and reports the members of the CPG group.
         """
         Handle.turns = self._synchronisation.new_request_gate
-        failures = 0
-        told = ""
+        failures, told = 0, ""
         while not self._retired:
             try:
                 handles = await asyncio.to_thread(_Handles, self._new_failure_callback())
@@ -220,8 +214,7 @@ class Membership:
                 failures += 1
                 await asyncio.sleep(RECONNECT.delay_ms(failures) / 1000)
                 continue
-            failures = 0
-            told = ""
+            failures, told = 0, ""
             if self._retired:  # leave_group_for_good() was called during the connect
                 await asyncio.to_thread(handles.close)
                 break
@@ -250,9 +243,7 @@ class Membership:
 
     async def _serve_until_lost(self, handles: _Handles) -> None:
         self._log.say("corosync-connected", group=GROUP)
-        self._handles = handles
-        self._counted = None
-        self._ran = None
+        self._handles, self._counted, self._ran = handles, None, None
         self._gone.clear()
         self._report_timers(handles.found)
         self._report_running_config(handles.runs)
@@ -369,8 +360,7 @@ class Membership:
                 # It also does not report that a quorum device gives or withdraws a vote on which the quorum does not depend.
                 pause = None if self._quorate and not self._device else ASK_S
                 done, _ = await asyncio.wait(asked, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
-                times = self._time.is_set()
-                counts = self._count.is_set() or not done
+                times, counts = self._time.is_set(), self._count.is_set() or not done
                 self._time.clear()
                 self._count.clear()
                 try:

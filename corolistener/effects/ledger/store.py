@@ -29,8 +29,7 @@ class Memory:
 
     def __init__(self, directory: str, run: str, aside: Aside) -> None:
         self._note = Path(run, NOTE)
-        self._file = LedgerFile(Path(directory))
-        self._aside = aside
+        self._file, self._aside = LedgerFile(Path(directory)), aside
         self._thread = ThreadPoolExecutor(1, "memory")
 
     async def load_ledger(self) -> LedgerRecalled:

@@ -25,8 +25,7 @@ SIZE_MOST = 64
 
 def check_and_record_format(directory: str) -> None:
     """Record the format in the state directory. Raises ConfigError if a newer version wrote the directory. Blocks."""
-    path = Path(directory, NAME)
-    found = 0
+    path, found = Path(directory, NAME), 0
     with contextlib.suppress(OSError, ValueError):
         found = int(files.read_limited(path, SIZE_MOST, follow=False)[0])
     if found > FORMAT:

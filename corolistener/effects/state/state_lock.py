@@ -10,8 +10,7 @@ from pathlib import Path
 from corolistener.errors import EffectError
 from corolistener.host import files
 
-TRIES = 20
-AGAIN_S = 0.05
+TRIES, AGAIN_S = 20, 0.05
 """Number and interval of lock attempts. Retries are needed because a killed daemon's child process holds the lock until
 exec."""
 

@@ -41,8 +41,7 @@ class WordsFile:
     """Writes a JSON object to the file `name`. When writes begin to fail, the writer thread passes the reason to `failed`."""
 
     def __init__(self, directory: str, failed: Callable[[str], None], name: str = NAME) -> None:
-        self._path = Path(directory, name)
-        self._failed = failed
+        self._path, self._failed = Path(directory, name), failed
         self._waiting: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._words: Mapping[str, object] = {}
         self._thread = threading.Thread(target=self._write_until_closed, name=name, daemon=True)
@@ -63,8 +62,7 @@ class WordsFile:
         self._thread.join(limit_s)
 
     def _write_until_closed(self) -> None:
-        failing = False
-        written = None
+        failing, written = False, None
         while self._waiting.get():
             try:
                 if (words := self._words) and words == written and not failing:
@@ -76,8 +74,7 @@ class WordsFile:
                 else:
                     self._path.unlink(missing_ok=True)
                     files.sync_directory(self._path.parent)
-                failing = False
-                written = words
+                failing, written = False, words
             except OSError as error:
                 if not failing:
                     self._failed(files.describe_error(error, self._path))

@@ -22,8 +22,7 @@ import libvirt
 
 from corolistener.host.threads import ThreadQueue, run_in_thread
 
-KEEPALIVE_S = 1
-KEEPALIVES = 4
+KEEPALIVE_S, KEEPALIVES = 1, 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
 LINES_WARM = 8
 LINES_MOST = 32
@@ -116,8 +115,7 @@ def wrap_errors_as_fault(work: Callable[[], T]) -> Callable[[], T]:
         try:
             return work()
         except libvirt.libvirtError as error:
-            why = libvirt_error_message(error)
-            number = libvirt_error_code(error)
+            why, number = libvirt_error_message(error), libvirt_error_code(error)
         raise Fault(why, number)
 
     return call_and_convert_error
@@ -141,8 +139,7 @@ class Lines:
     """
 
     def __init__(self, uri: str, hear: Hear) -> None:
-        self._uri = uri
-        self._hear = hear
+        self._uri, self._hear = uri, hear
         self._changed = threading.Condition()
         self._idle: list[Connection] = []
         self._count = 0
@@ -162,8 +159,7 @@ class Lines:
         self.kind = str(ear.getType())
         ends = register_event_callbacks(ear, self._hear)
         with self._changed:
-            self._ear = ear
-            self._ends = ends
+            self._ear, self._ends = ear, ends
             late = self._closed
         if late:
             self.close()
@@ -273,8 +269,7 @@ def register_event_callbacks(connection: Connection, hear: Hear) -> list[Callabl
     passed: dict[tuple[str, str, int], float] = {}
 
     def on_io_error(_c: object, domain: Domain, _path: str, alias: str, action: int, _o: object) -> None:
-        key = (domain.name(), alias, action)
-        now = time.monotonic()
+        key, now = (domain.name(), alias, action), time.monotonic()
         if key not in passed or now >= passed[key] + REFUSED_S:
             passed[key] = now
             hear(Told("refused", domain.name(), detail=action, path=alias))

@@ -5,10 +5,7 @@ import sys
 import time
 from collections.abc import Callable
 
-FAILED = 1
-USAGE = 2
-NOT_PRIMARY = 3
-LATER = 75
+FAILED, USAGE, NOT_PRIMARY, LATER = 1, 2, 3, 75
 
 
 class Failure(Exception):

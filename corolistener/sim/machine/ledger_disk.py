@@ -8,8 +8,7 @@ from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.ids import NodeId, VmName
 
-EVERY = 3
-MOST = 30
+EVERY, MOST = 3, 30
 """EVERY is the number of writes between two backups of the ledger. MOST is the number of backups that are kept."""
 
 
@@ -52,9 +51,7 @@ class Memory:
 
     def write(self, action: Record) -> None:
         if action.whole:
-            self.ledger = Ledger()
-            self.doubt = ""
-            self.was = Version()
+            self.ledger, self.doubt, self.was = Ledger(), "", Version()
         self.ledger.apply_rows(action.rows)
         self.version = action.version
         self.heard = dict(action.heard)
@@ -73,9 +70,7 @@ class Memory:
         that the daemon cannot detect the replacement.
         """
         self.was = max(self.was, self.version)
-        self.version = backup.version
-        self.heard = dict(backup.heard)
-        self.doubt = doubt
+        self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt
         self.ledger = Ledger()
         self.ledger.apply_rows(backup.rows)
         self.backups.clear()

@@ -38,8 +38,7 @@ class SettingsVerbs:
 
     def do_database_server(self, name: str, state: str) -> None:
         """Put [database] into the settings of a node, or take it out: `database-server n2 on|off`."""
-        node = _parse_node(name)
-        has = state == "on"
+        node, has = _parse_node(name), state == "on"
         self.w.machines[node].postgresql = has
         serving.set_service_config(self.w, node, replace(self.w.options.serving, promotes=has))
 

@@ -47,8 +47,7 @@ class XapiVerbs:
         """Show each host's snapshot. For each host in it: Live, Master, Access, Corrupted, eXcluded."""
         xapi, nodes = self._xapi_and_hosts()
         for node in nodes:
-            liveset = xapi.livesets.get(node)
-            hosts = []
+            liveset, hosts = xapi.livesets.get(node), []
             for each in liveset.hosts if liveset is not None else ():
                 flags = each.live, each.master, each.access, each.corrupted, each.excluded
                 hosts.append(

@@ -56,8 +56,7 @@ def set_service_config(world: Nodes, node: NodeId, serving: Serving) -> None:
 
 def schedule_probe(world: Nodes, node: NodeId) -> None:
     """Schedule the daemon's check of whether this node is able to become master."""
-    daemon = world.daemons.get(node)
-    machine = world.machines[node]
+    daemon, machine = world.daemons.get(node), world.machines[node]
 
     def report_probe_result() -> None:
         if daemon is not None and world.daemons.get(node) is daemon:

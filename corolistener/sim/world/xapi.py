@@ -22,8 +22,7 @@ class Xapi:
     """
 
     def __init__(self, world: Nodes) -> None:
-        self.world = world
-        self.file = StateFile()
+        self.world, self.file = world, StateFile()
         self.pool = Pool("", ())
         self.cut: set[NodeId] = set()
         self.sick: dict[NodeId, tuple[int, bool]] = {}

@@ -44,8 +44,7 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 MOST = 1 << 20
 """Maximum size in bytes of the JSON in one frame."""
-PORT_MOST = 255
-MESSAGE_MOST = 64 * 1024
+PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
 """The highest port number, and the maximum size of one message in bytes."""
 CLIENT_MOST = 96 * 1024
 """Maximum size in bytes of the JSON in a frame to the client socket. This is enough for the longest port message in base64."""
@@ -55,8 +54,7 @@ membership change."""
 QUEUED = 128
 """Maximum number of unread events for a client. A client that exceeds this limit is disconnected."""
 RUN_DIRECTORY = "/run/corolistener"
-CLIENT = "client"
-ADMIN = "admin"
+CLIENT, ADMIN = "client", "admin"
 """File names of the two sockets, in the run directory."""
 
 PROGRESS = {
@@ -85,8 +83,7 @@ class FrameError(CorolistenerError):
     """
 
     def __init__(self, why: str, number: int | None = None, ends: bool = False) -> None:
-        self.number = number
-        self.ends = ends
+        self.number, self.ends = number, ends
         super().__init__(why)
 
 
@@ -106,8 +103,7 @@ def encode(frame: Mapping[str, Any]) -> bytes:
 def wrap_ok_answer(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
     """Wrap the already encoded JSON `ok` in a success frame. Returns three pieces: head, `ok` and tail. Raises FrameError if
     the frame is longer than MOST."""
-    head = b'{"id":%d,"ok":' % number
-    tail = b"}"
+    head, tail = b'{"id":%d,"ok":' % number, b"}"
     size = len(head) + len(ok) + len(tail)
     if size > MOST:
         raise FrameError(f"a frame of {size} bytes; at most {MOST} are allowed")
@@ -118,8 +114,7 @@ class Decoder:
     """Decodes the byte stream of one connection into frames. The bytes may arrive in pieces of any size."""
 
     def __init__(self, most: int = MOST) -> None:
-        self._held = bytearray()
-        self._most = most
+        self._held, self._most = bytearray(), most
 
     @property
     def held(self) -> int:
@@ -163,9 +158,7 @@ _JSON = json.JSONDecoder(parse_int=_parse_json_int)
 
 def parse_request(frame: Frame) -> tuple[int, str, Frame]:
     """Return (id, verb, args) of a request. Raises FrameError for a missing or mistyped field. Accepts unknown verbs."""
-    number = frame.get("id")
-    verb = frame.get("verb")
-    args = frame.get("args", {})
+    number, verb, args = frame.get("id"), frame.get("verb"), frame.get("args", {})
     if type(number) is not int or not 0 <= number < 2**53:
         raise FrameError("a request without a whole number as id")
     if not isinstance(verb, str):
