@@ -15,6 +15,7 @@
 // holds: -DUPKEEP=1
 // holds: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy. With the handler, other guards suffice
 // holds: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen. The handler covers that too
+// holds: -DBUG=STARTS_EARLY          a VM starts between a meeting and its resync. Within four faults, other guards suffice
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -30,7 +31,6 @@
 // fails: -DBUG=NAMED_MEETS_FROZEN    the named copy connects to any peer
 // fails: -DBUG=STAYS_FROZEN          a frozen secondary is treated like any other
 // fails: -DBUG=OUTDATED_WAITS        a named, Outdated copy avoids a primary, and never catches up
-// fails: -DBUG=STARTS_EARLY          a VM starts between a meeting and its resync
 // fails: -DBUG=STAYS_CONNECTED       a takeover does not disconnect
 // fails: -DBUG=MEETS_OLD_PRIMARY     the new owner connects while the old one is primary
 // fails: -DBUG=NAMED_BLANK           the named host makes a blank copy, and never catches up
