@@ -13,7 +13,7 @@ from .record import RUNS, Record
 from .site import Impossible, Site
 
 LOOK_MS = 1000
-QUIET_MS = 5000
+QUIET_MS = 6000
 """Longer than a node waits for the cause of a VM's end."""
 UNREPAIRED_MS = 6000
 """How long a host's state lasts after the last step."""
