@@ -37,6 +37,9 @@ ONCE_WRONG = [
     "pair/off/held: forget, virsh-start-other",
     "pair/running/member: stop, stop-force, daemon-restarts",
     "pair/may-have-left/member: stop",
+    "pair/io-error/member: stop",
+    "pair/running/off: recover-without",
+    "pair/off/held: relocate",
 ]
 STILL_WRONG = {
     "pair/running/member: migrate, virsh-destroy, daemon-restarts": ["web is running, not off"],

@@ -126,8 +126,10 @@ def _why_recovery_is_needless(s: OperatorsScope, nodes: Collection[NodeId]) -> s
     if not s.replica.open:
         force = "if it waits for nodes that are gone for good, `corolistener recover --ledger` forces it open"
         return f"the members are enough to go on, but the ledger is not open: see `corolistener status`; {force}"
-    instead = "`corolistener fence --confirm NODE` proves a lost node off"
-    return f"no recovery is needed, because the members are enough to go on; {instead}"
+    needless = "no recovery is needed, because the members are enough to go on"
+    if all(s.replica.ledger.proof_about(node) is not None for node in nodes):
+        return needless
+    return f"{needless}; `corolistener fence --confirm NODE` proves a lost node off"
 
 
 def _waiting_mirrors(s: OperatorsScope, nodes: Collection[NodeId]) -> list[tuple[Mirror, NodeId]]:

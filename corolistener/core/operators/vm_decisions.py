@@ -107,6 +107,9 @@ def _decide_relocation(s: OperatorsScope, row: Placed, request: MoveRequest, adm
 def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
     name = row.vm.name
     if not row.on:
+        if row.node not in s.group.present and s.replica.ledger.proof_about(row.node) is None:
+            where = presence.node_name(s, row.node)
+            raise Refusal("not-running", f"{name} does not run, and stays on {where} until that node is back or proven off")
         mend = commands.vm_command("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
     instance = member_reports.instance_report(s, name, row.node)

@@ -141,6 +141,8 @@ def _may_resume(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
         return False
     if _may_be_outdated(s, instance, row):
         return False
+    if instance.pause.cause is Pause.IO_ERROR:
+        return instance.pause.troubles == 1 and not outages.has_failed_storage(s, row.vm)
     pauses_again = instance.pause.cause is Pause.OTHER and instance.pause.troubles > 0
     return instance.pause.cause is Pause.USER or (instance.resumable and not pauses_again)
 
