@@ -11,7 +11,8 @@ if _signal.getsignal(_signal.SIGINT) is _signal.default_int_handler:
     _signal.signal(_signal.SIGINT, _signal.SIG_DFL)  # Ctrl-C during the imports exits at once, without a traceback
 _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGINT,))
 # Python sets a standard stream to None if its descriptor is closed at startup.
-sys.stdout, sys.stderr = sys.stdout or open("/dev/null", "w"), sys.stderr or open("/dev/null", "w")  # noqa: SIM115
+sys.stdout = sys.stdout or open("/dev/null", "w")  # noqa: SIM115
+sys.stderr = sys.stderr or open("/dev/null", "w")  # noqa: SIM115
 if sys.flags.no_site:
     sys.path.append(__file__.rpartition("/corolistener/")[0])
     if __file__.startswith("/usr/lib/"):  # installed as a Debian package, so the dependencies are Debian packages too

@@ -21,7 +21,10 @@ class ConfigError(CorolistenerError):
     """A file that the administrator provides is unusable. `line` is 1-based, or 0 if the problem is not in a single line."""
 
     def __init__(self, path: str, line: int, why: str, text: str = "") -> None:
-        self.path, self.line, self.why, self.text = path, line, why, text
+        self.path = path
+        self.line = line
+        self.why = why
+        self.text = text
         where = f"{path}:{line}" if line else path
         super().__init__(f"{where}: {why}" + (f": {text.strip()!r}" if text.strip() else ""))
 
@@ -34,7 +37,8 @@ class CorosyncError(CorolistenerError):
     """corosync cannot be used at all. For programs only: this package does not raise it."""
 
     def __init__(self, call: str, status: str) -> None:
-        self.call, self.status = call, status
+        self.call = call
+        self.status = status
         super().__init__(f"corosync: {call}: {status}")
 
 
@@ -42,7 +46,8 @@ class PeerError(CorolistenerError):
     """A message from the ring or the network is not valid. `node` is 0 if the sender is unknown."""
 
     def __init__(self, node: int, why: str) -> None:
-        self.node, self.why = node, why
+        self.node = node
+        self.why = why
         super().__init__(f"node {node}: {why}" if node else why)
 
 
@@ -50,7 +55,8 @@ class EffectError(CorolistenerError):
     """An action on the system failed: in netlink, a file or a program."""
 
     def __init__(self, action: str, why: str) -> None:
-        self.action, self.why = action, why
+        self.action = action
+        self.why = why
         super().__init__(f"{action}: {why}")
 
 
@@ -58,7 +64,8 @@ class RequestRefused(CorolistenerError):
     """An operator's request is refused. `code` is stable and meant for programs, e.g. `not-permitted`."""
 
     def __init__(self, code: str, why: str) -> None:
-        self.code, self.why = code, why
+        self.code = code
+        self.why = why
         super().__init__(why)
 
 
@@ -66,5 +73,6 @@ class InvariantViolation(CorolistenerError):
     """An invariant does not hold. `evidence` contains the details that a developer needs to start debugging."""
 
     def __init__(self, name: str, evidence: str) -> None:
-        self.name, self.evidence = name, evidence
+        self.name = name
+        self.evidence = evidence
         super().__init__(f"invariant {name}: {evidence}")

@@ -17,7 +17,9 @@ cluster."""
 
 def is_restart(words: list[str]) -> bool:
     """Return whether this command line is one of VERBS, and an earlier daemon process has not left the cluster."""
-    config, verbs, rest = None, [], iter(words)
+    config = None
+    verbs = []
+    rest = iter(words)
     for word in rest:
         if word == "--config":
             config = next(rest, None)

@@ -33,9 +33,12 @@ from corolistener.sim.world.world import World
 from corolistener.text.render import REASON
 from corolistener.wire import redact
 
-NODES_LEAST, NODES_MOST = 2, 30
+NODES_LEAST = 2
+NODES_MOST = 30
 HOURS_MOST = 24.0
-BYTES_MOST, LINES_MOST, LINE_MOST = 1 << 20, 20_000, 10_000
+BYTES_MOST = 1 << 20
+LINES_MOST = 20_000
+LINE_MOST = 10_000
 WORDS = {
     "HoldAddress": "puts the cloud IP on its device",
     "DropAddress": "takes the cloud IP off its device",
@@ -171,7 +174,9 @@ def _read_scenario(path: str) -> str:
 
 
 def _play_scenario(path: str, teller: _Text) -> int:
-    story, player, failed = parse(_read_scenario(path), path), Teller(path), 0
+    story = parse(_read_scenario(path), path)
+    player = Teller(path)
+    failed = 0
     seen = _Seen(teller)
     for line in story.reason:
         teller.print_line(line.removeprefix("#").strip())
@@ -190,7 +195,9 @@ def _play_scenario(path: str, teller: _Text) -> int:
 
 def _play_block(path: str, player: Teller, block: Block, seen: "_Seen") -> bool:
     """Run one block of the scenario and print what happens. Return whether the output is as expected."""
-    broken, lines, teller = "", block.output, seen.teller
+    broken = ""
+    lines = block.output
+    teller = seen.teller
     try:
         lines = player.play(block.commands, block.line)
     except AssertionError as error:
@@ -247,7 +254,9 @@ class _Seen:
     def print_new_entries(self, world: World) -> None:
         """Print the log entries, actions and faults that occurred since the last call, in chronological order."""
         if world is not self.world:
-            self.world, self.told, self.struck = world, 0, 0
+            self.world = world
+            self.told = 0
+            self.struck = 0
         faults = deque(world.struck[self.struck :])
         for now, node, what in world.told[self.told :]:
             while faults and faults[0][0] <= now:
@@ -255,4 +264,5 @@ class _Seen:
             self.teller.print_entry(now, node, what)
         for fault in faults:
             self.teller.print_fault(*fault)
-        self.told, self.struck = len(world.told), len(world.struck)
+        self.told = len(world.told)
+        self.struck = len(world.struck)

@@ -77,7 +77,7 @@ def status_lines(status: Diagnosed, verbose: bool = False) -> Iterator[str]:
 
 def main_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for what an operator decides by. A part that the cluster does not use has no line."""
-    yield "cluster", _describe_cluster(status)
+    yield "cluster", f"{status['cluster']}; {node_text.describe_votes(status)}"
     if reset := status.get("last_reset"):
         yield "last reset", hold_text.describe_reset(reset["at"], reset["why"])
     yield from _vm_facts(status)
@@ -120,10 +120,6 @@ def internal_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield "config", _describe_config(status)
     yield "ledger", _describe_ledger(status["ledger"], names)
     yield from _drill_facts(status, names)
-
-
-def _describe_cluster(status: Diagnosed) -> str:
-    return f"{status['cluster']}; {node_text.describe_votes(status)}"
 
 
 def _storage_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
@@ -184,7 +180,8 @@ def _membership_facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the status lines about membership, with the same information as `cman_tool status`."""
     if (info := status.get("info")) is None:
         return
-    names, state = vm_text.node_names(status["nodes"]), render.describe(render.MEMBERSHIP, info["state"])
+    names = vm_text.node_names(status["nodes"])
+    state = render.describe(render.MEMBERSHIP, info["state"])
     yield "membership", f"{state}; {info['members']} of {len(names)} nodes are members, generation {info['generation']}"
     blocked = "" if info["quorate"] else ", Activity blocked"
     votes = f"{info['votes']} of {info['expected']} expected, this node has {info['node_votes']}"
@@ -204,7 +201,8 @@ def _describe_role(status: Status, names: dict[int, str]) -> str:
 
 
 def _describe_config(status: Status) -> str:
-    config, file = status["config"], status["file"]
+    config = status["config"]
+    file = status["file"]
     text = f"version {render.config_version(config)} is in force"
     if file["sha256"] != config["sha256"]:
         text += f", this node's file is version {render.config_version(file)}"

@@ -73,7 +73,8 @@ class Client:
     """A session, as returned by connect() or connect_admin(). Supports `async with`. Use it in only one event loop."""
 
     def __init__(self, link: Link) -> None:
-        self._link, self._loop = link, asyncio.get_running_loop()
+        self._link = link
+        self._loop = asyncio.get_running_loop()
         self._ready: asyncio.Future[None] | None = None
         # wake all waiting tasks, because one task may read the answer to another task's request
         link.changed = self._wake_waiting_tasks

@@ -149,7 +149,8 @@ def dispatch(self: Link, callback: Callable[[Event], object], timeout: float | N
     any method of the client. dispatch() does not subscribe to events.
     """
     yield from self.arrival(self.waiting, timeout)
-    count, most = 0, self.waiting()
+    count = 0
+    most = self.waiting()
     while count < most and self.waiting():
         count += 1
         callback(self.take())

@@ -32,8 +32,10 @@ SILENCE_S = 5.0
 """The default timeout in seconds. If the daemon does not answer within this time, it is considered stuck."""
 AGAIN_S = 0.01
 """Seconds between two attempts to connect while the daemon's queue of connections is full."""
-READ, READS = 1 << 16, 16
-KEPT_MOST, KEPT_COST = 256 << 20, 400
+READ = 1 << 16
+READS = 16
+KEPT_MOST = 256 << 20
+KEPT_COST = 400
 """KEPT_MOST limits the total size of the queued events and messages. KEPT_COST is the overhead per entry. Both are in bytes."""
 
 
@@ -50,7 +52,8 @@ class Link:
     """A connection to the daemon. The callback `changed` runs after data was read or written, and before the socket closes."""
 
     def __init__(self, path: str, timeout_s: float, name: str | None) -> None:
-        self.path, self.timeout_s = path, timeout_s
+        self.path = path
+        self.timeout_s = timeout_s
         self.name = name or ascii(os.path.basename(sys.argv[0]).lstrip("-"))[1:-1][:64] or "python"
         self.user = find_user() if os.path.basename(path) == ADMIN else ""
         self.changed: Callable[[], None] = lambda: None

@@ -72,7 +72,8 @@ def _as_blocking_method(call: Callable[Concatenate[Link, P], Steps[T]]) -> Calla
         steps = call(link, *args, **kwargs)
         try:
             while True:
-                end, waiting = next(steps), select.poll()
+                end = next(steps)
+                waiting = select.poll()
                 waiting.register(link.socket, select.POLLIN | (select.POLLOUT if link.unsent else 0))
                 waiting.poll(None if end is None else 1000 * min(max(0, end - time.monotonic()), POLL_MOST_S))
         except StopIteration as done:
@@ -95,7 +96,8 @@ class Client:
 
     def __init__(self, path: str, timeout_s: float = SILENCE_S, name: str | None = None) -> None:
         """Connect to the socket at `path`. connect() describes the other arguments. Raises ClientError."""
-        self.path, self._link = path, Link(path, timeout_s, name)
+        self.path = path
+        self._link = Link(path, timeout_s, name)
         end = time.monotonic() + timeout_s
         while not self._link.connect(end):
             time.sleep(AGAIN_S)

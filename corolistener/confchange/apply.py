@@ -166,7 +166,8 @@ def _describe_unexpected_file(store: Store, me: NodeId, found: Cluster, wanted: 
 
 def _draft_change(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
     """Apply the change and return a draft, which has no new version number and is not validated yet. Raises ConfigError."""
-    path, change = str(store.path), action.change
+    path = str(store.path)
+    change = action.change
     match change:
         case PushText():
             return Draft(change.text, PUSHED, max(action.version, _pushed_version(change.text, action.base.version)))
@@ -184,7 +185,8 @@ def _validate_replacement(old: bytes, new: bytes, label: str, members: Iterable[
     """Check that `new` is a valid replacement for the corosync.conf `old` in the running cluster. Raises ConfigError."""
     _check_length(new, label)
     document = parse(new, label)
-    listed, lists = {node.nodeid for node in read_facts(document).nodes}, document.sections("nodelist")
+    listed = {node.nodeid for node in read_facts(document).nodes}
+    lists = document.sections("nodelist")
     for member in sorted(members):
         if member not in listed:
             name = node_display_name(parse_cluster(old, label).nodes, member)

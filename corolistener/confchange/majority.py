@@ -61,7 +61,8 @@ def _must_give_way(own: bytes, theirs: bytes, known: ConfigId | None) -> bool:
 def may_cut_links(own: bytes, theirs: bytes) -> bool:
     """Return whether a corosync that has loaded `own` may be unable to exchange packets with a node that uses `theirs`."""
     try:
-        mine, common = parse(own), parse(theirs)
+        mine = parse(own)
+        common = parse(theirs)
         addresses = {node.nodeid: node.addresses for node in read_facts(mine).nodes}
     except ConfigError:
         return False  # corosync does not load such a file

@@ -162,10 +162,12 @@ class Broken:
             if each.ticket is not None or now < each.retry_at:
                 continue
             if not each.sure:
-                each.ticket, each.seen_running = self.out.new_ticket(), False
+                each.ticket = self.out.new_ticket()
+                each.seen_running = False
                 self.out.emit(SuspendVm(each.ticket, name, Reason.BROKEN, each.uuid))
             elif worthless and name in self.placed and name not in self.unlocked:
-                each.ticket, each.stopping = self.out.new_ticket(), True
+                each.ticket = self.out.new_ticket()
+                each.stopping = True
                 self.out.emit(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
         self._feed_watchdog_if_due(now)
         self.deadline = self._next_deadline(now)
@@ -217,7 +219,8 @@ class Broken:
             anew = replace(action, ticket=self.out.new_ticket())
             self.releasing[anew.ticket] = anew
             self.out.emit(anew)
-        self.again, self.again_at = [*later], Instant(now + RELEASE_AGAIN_MS)
+        self.again = [*later]
+        self.again_at = Instant(now + RELEASE_AGAIN_MS)
 
     @property
     def all_suspended(self) -> bool:
@@ -242,7 +245,9 @@ class Broken:
             return
         each = self.suspensions.setdefault(name, Suspension(observed.vm.uuid))
         if observed.state is VmState.RUNNING:
-            each.sure, each.seen_running, each.retry_at = False, True, Instant(0)
+            each.sure = False
+            each.seen_running = True
+            each.retry_at = Instant(0)
 
     def _is_foreign(self, observed: ObservedInstance) -> bool:
         """Return whether the instance is foreign, so that this node must not touch it (core/vms/rogues).
@@ -252,7 +257,8 @@ class Broken:
         - Its VM is not in the ledger.
         - It is unmanaged, or has the same name as a different VM in the ledger.
         """
-        vm, ours = observed.vm, self.placed.get(observed.vm.name)
+        vm = observed.vm
+        ours = self.placed.get(observed.vm.name)
         known = (ours is not None and vm.matches_uuid(ours)) or (bool(vm.uuid) and vm.uuid in self.placed.values())
         return not known and not observed.generation and (ours is not None or bool(observed.unmanaged))
 
@@ -270,7 +276,8 @@ class Broken:
             return
         each = self.suspensions[name]
         done = outcome.result is Result.DONE
-        each.ticket, each.retry_at = None, now if done else Instant(now + self.retry_ms)
+        each.ticket = None
+        each.retry_at = now if done else Instant(now + self.retry_ms)
         if done and each.stopping:
             del self.suspensions[name]
         elif done:

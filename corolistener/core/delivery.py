@@ -7,10 +7,10 @@ from corolistener.core.configuration import change_requests, coordinator, shared
 from corolistener.core.disk import paths
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import proofs, vm_witness
-from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
+from corolistener.core.ledger import forced_recovery, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import old_daemons, view_changes
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.operators import vm_requests
@@ -160,15 +160,10 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
     match message:
         case Inventory() | InventoryChange():
             if (said := inventory.resolve_message(s, sender, message)) is not None:
-                inventory.on_member_inventory(s, sender, said)
                 s.group.record_inventory(sender, said)
-                s.planning.mark_report_unread(
-                    sender, message.inventory.by_name if isinstance(message, InventoryChange) else None
-                )
         case Definition() | Definitions():
             for key in s.definitions.on_definitions_delivered(message, sender == s.me, s.out):
                 s.instances.on_definition_replicated(key)
-                s.pace.count_toward_burst(1, now)
         case DefinitionRequest():
             s.definitions.on_definition_request(message, s.me)
         case RequestForwarded():
@@ -180,7 +175,7 @@ def _on_vm_message(s: State, sender: NodeId, message: OfVms, now: Instant) -> No
         case DrillOrder() | DrillEcho():
             drill_orders.on_message_delivered(s, sender, message, now)
         case MirrorReport():
-            knowledge.on_report_delivered(s, sender, message)
+            mirror_state.on_report_delivered(s, sender, message)
         case VolumeReport():
             activation.on_report_delivered(s, sender, message)
         case _:
@@ -227,7 +222,6 @@ def _on_ledger_message(
                 resignation.log_nodes_taken_out(s, message.rows)
                 s.planning.forget_vms(message.rows.forgotten)
                 relocation.log_and_clear_alarm(s, message.rows, before)
-                s.pace.count_toward_burst(adopted.count_adoption_rows(message.rows), now)
         case Confirm():
             proofs.on_operator_confirmation(s, message, now)
         case Alarm():
@@ -235,7 +229,7 @@ def _on_ledger_message(
         case OpenLedger():
             witnesses.on_open_ledger_order(s, message)
         case Recover():
-            if proven := recovered.on_recover_order(s, message):
+            if proven := forced_recovery.on_recover_order(s, message):
                 replication.open_term(s, proven)
         case _:
             assert_never(message)
@@ -270,6 +264,6 @@ def _on_master_message(s: State, message: Offer | Withdrawn | Verdict, now: Inst
         case Withdrawn():
             coordinator.on_offer_withdrawn(s, message, now)
         case Verdict():
-            reactions.dispatch_facts(s, view_changes.on_readmission(s, message), now)
+            view_changes.on_readmission(s, message)
         case _:
             assert_never(message)

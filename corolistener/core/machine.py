@@ -15,7 +15,7 @@ from corolistener.core.hold import permit
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
-from corolistener.core.mirrors import tending
+from corolistener.core.mirrors import local_copies
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -74,7 +74,6 @@ from corolistener.core.protocol.events import (
     XapiAsked,
     XapiRecalled,
 )
-from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
@@ -83,7 +82,7 @@ from corolistener.core.state import State
 from corolistener.core.vms import abandonment, departure, outages, reconciler
 from corolistener.core.vms.belongings import custody
 from corolistener.core.vms.isolation import stages
-from corolistener.core.vms.watchdog import dangers, device, feeding, waiving
+from corolistener.core.vms.watchdog import device, exposure, feeding, proof_waiver
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -108,8 +107,7 @@ class Core(Questions):
         self.state = State.from_config(config)
         self.broken: Broken | None = None
         self.turns = 0
-        """The number of steps that did more than handle heartbeats. All other steps only update the lease and the time of each
-        member's last message."""
+        """The number of steps that were not routine. A routine step only updates the lease and the times of last messages."""
 
     def step(self, event: Event, now: Instant) -> list[Action]:
         """Handle one event at local time `now` (ms) and return the resulting actions. Never raises an exception on purpose."""
@@ -123,17 +121,19 @@ class Core(Questions):
         self._restart_timeouts_after_stall(now)
         if s.lease.ends is not None and now >= s.lease.ends:
             reactions.dispatch_facts(s, view_changes.end_lease(s, Reason.LEASE_ENDED), now)
-        quiet, before = pass_gate.is_quiet_event(s, event), pass_gate.pass_inputs(s)
-        patient = pass_gate.is_burst_event(s, event, now)
+        is_routine = pass_gate.is_routine_event(s, event)
+        can_wait = is_routine or pass_gate.can_event_wait(s, event)
         self._take_in(event, now)
         transport.track_ring_stall(s, now)
         if isinstance(event, TimePassed):  # after a pause of this process, the result of the beat may still be queued
             beats.mark_slow_if_overdue(s, now)
-        if quiet and before == pass_gate.pass_inputs(s) and pass_gate.may_skip_pass(s, now):
+        if is_routine and pass_gate.may_skip_pass(s, now):
             self._send_beats_and_feed(now)
-            self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
-        elif patient and pass_gate.may_postpone_pass(s, before, now):
-            self._postpone_pass(event, now)
+        elif can_wait and pass_gate.may_postpone_pass(s, now):
+            if not is_routine:
+                self.turns += 1
+            s.pace.postpone_pass()
+            self._send_beats_and_feed(now)
         else:
             self.turns += 1
             reactions.dispatch_facts(s, view_changes.update_quorum(s), now)
@@ -143,11 +143,6 @@ class Core(Questions):
         actions = s.out.take_actions()
         s.pace.deadline = steps.next_deadline(s)
         return actions
-
-    def _postpone_pass(self, event: Event, now: Instant) -> None:
-        self.state.pace.postpone_pass()
-        self._send_beats_and_feed(now)
-        self.turns += not (isinstance(event, Delivered) and isinstance(event.message, Heartbeat))
 
     def _send_beats_and_feed(self, now: Instant) -> None:
         """Do the work that needs no full pass: heartbeat, keeper's deadline and permit, watchdog, and heartbeat disk."""
@@ -227,20 +222,19 @@ class Core(Questions):
             case _ if isinstance(event, HypervisorEvent):
                 reconciler.on_hypervisor_event(s, event, now)
             case Defined() | BelongingsChanged() | MirrorsSeen():
-                self._on_vm_file_event(event, now)
+                self._on_vm_file_event(event)
             case _:
                 assert_never(event)
 
-    def _on_vm_file_event(self, event: Defined | BelongingsChanged | MirrorsSeen, now: Instant) -> None:
+    def _on_vm_file_event(self, event: Defined | BelongingsChanged | MirrorsSeen) -> None:
         s = self.state
         match event:
             case Defined():
                 s.definitions.on_local_definition(event, s.out)
-                s.pace.count_toward_burst(1, now)
             case BelongingsChanged():
                 custody.on_belongings_changed(s, event)
             case MirrorsSeen():
-                tending.on_mirrors_seen(s, event)
+                local_copies.on_mirrors_seen(s, event)
 
     def _on_stored_state_read(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
         """Handle what the daemon has found in its files."""
@@ -255,7 +249,7 @@ class Core(Questions):
         view_changes.on_ledger_recalled(s)
         service_limits.on_ledger_recalled(s)
         disarming.restore_stage_from_ledger(s)
-        waiving.restore_waiver_step(s)
+        proof_waiver.restore_waiver_step(s)
         permit.on_ledger_recalled(s)
 
     def _on_corosync_event(
@@ -349,7 +343,8 @@ class Core(Questions):
                 assert_never(event)
 
     def _on_config_changed(self, config: Config, reloaded: bool, now: Instant) -> None:
-        s, announced = self.state, admission.own_announcement(self.state)
+        s = self.state
+        announced = admission.own_announcement(self.state)
         old, s.config = s.config, config
         view_changes.shorten_lease(s, config.timing.lease_ms)
         service_limits.lower_limit(s)
@@ -400,7 +395,7 @@ class Core(Questions):
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.may_lock_disks(row.vm)},
-            guards_vms=dangers.may_lose_vms_by_timeout(s),
+            guards_vms=exposure.may_lose_vms_by_timeout(s),
             closed=closed,
             xapi_fences=s.guard.must_starve_watchdog(leased=False),
             isolated=s.isolation.active,

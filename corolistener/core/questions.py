@@ -8,7 +8,7 @@ from corolistener.answers.vms import Balance, Failover, Forecast, LocalNetwork, 
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
-from corolistener.core.drill.prospect import build_prospect
+from corolistener.core.drill.preconditions import build_prospect
 from corolistener.core.fencing import holds
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, health
@@ -24,7 +24,7 @@ from corolistener.core.protocol.messages import SettingsReport
 from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
-from corolistener.core.status import carriers, rules, tolerance, unprotected
+from corolistener.core.status import hypervisors, rules, tolerance, unprotected
 from corolistener.core.status.comparison import Comparison, compare_instances_with_ledger
 from corolistener.core.status.database import nodes_needing_operator
 from corolistener.core.status.failover import Bearable, survey_losses
@@ -32,7 +32,7 @@ from corolistener.core.status.files import Files, config_file_state
 from corolistener.core.status.forecast import build_forecast
 from corolistener.core.status.node import build_status
 from corolistener.core.status.outages import cluster_endurance
-from corolistener.core.status.outlook import Outlook, outlook_for_clients
+from corolistener.core.status.public_state import Outlook, outlook_for_clients
 from corolistener.core.status.roster import Roster, build_roster, is_node_leaving, vms_blocking_shutdown
 from corolistener.core.status.situation import (
     Failure,
@@ -44,9 +44,9 @@ from corolistener.core.status.situation import (
 )
 from corolistener.core.status.vm_changes import Sources, snapshot_sources
 from corolistener.core.status.vms import Selection, build_vms_answer
-from corolistener.core.vms import mirrored, start_check
+from corolistener.core.vms import mirror_access, start_check
 from corolistener.core.vms.user_moves import Incoming
-from corolistener.core.vms.watchdog import feeding, needs, retiming
+from corolistener.core.vms.watchdog import feeding, needs, timeout_changes
 from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.core.xapi import room as xapi_room
 from corolistener.ids import Instant, NodeId, VmName
@@ -104,7 +104,7 @@ class Questions:
         """Whether the watchdog is about to get another timeout. An idle node arms it for that, and then stops it again."""
         if self.state.watchdog.switching is not None:
             return True
-        return self.state.lease.ends is not None and retiming.needs_new_timeout(self.state)
+        return self.state.lease.ends is not None and timeout_changes.needs_new_timeout(self.state)
 
     @property
     def fed_at(self) -> int:
@@ -190,7 +190,7 @@ class Questions:
 
     def is_mirror_promotion_pending(self, name: VmName) -> bool:
         """Return whether a mirror of this VM is not ready on this node, but should be soon."""
-        return mirrored.is_awaiting_promotion(self.state, name)
+        return mirror_access.is_awaiting_promotion(self.state, name)
 
     def overcommit_refusal(self, name: VmName, uuid: str = "") -> str:
         """Return why `[vms] tolerate` forbids a user to start this VM with libvirt, or ''. The answer takes a search."""
@@ -271,7 +271,7 @@ class Questions:
 
     def hosts_of_vms(self) -> list[NodeId]:
         """Return the nodes of the nodelist, except those that are known to run no VMs."""
-        return [each.id for each in self.state.in_force.nodes if carriers.has_hypervisor(self.state, each.id) is not False]
+        return [each.id for each in self.state.in_force.nodes if hypervisors.has_hypervisor(self.state, each.id) is not False]
 
     def nodes_with_known_vms(self) -> list[NodeId]:
         """Return the members whose hypervisor answers."""

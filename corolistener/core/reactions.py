@@ -29,16 +29,15 @@ from corolistener.core.membership.facts import (
     NodesLost,
     PrimaryViewJoined,
     QuorumLost,
-    Readmitted,
     RestartAnnounced,
     RingLeft,
     ServiceReleased,
     ViewFormed,
     VotesChanged,
 )
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.operators import vm_requests
-from corolistener.core.recovery import adoption, calm, relocation
+from corolistener.core.recovery import hold_off, relocation
 from corolistener.core.state import State
 from corolistener.core.vms import abandonment, activation, inventory, reconciler
 from corolistener.core.xapi import room as xapi
@@ -60,7 +59,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         shared_settings.on_messages_lost,
         reconciler.on_messages_lost,
         activation.on_messages_lost,
-        knowledge.on_messages_lost,
+        mirror_state.on_messages_lost,
         mastership.on_messages_lost,
         xapi.schedule_new_report,
     ),
@@ -72,20 +71,18 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         possible_holders.on_lease_expired,
         beats.on_lease_expired,
     ),
-    NodesLost: (proofs.on_nodes_lost, possible_holders.on_nodes_lost, coordinator.on_nodes_lost, calm.on_nodes_lost),
+    NodesLost: (proofs.on_nodes_lost, possible_holders.on_nodes_lost, coordinator.on_nodes_lost, hold_off.on_nodes_lost),
     RestartAnnounced: (proofs.on_restart_announced,),
     NodeLeft: (proofs.on_farewell, possible_holders.on_service_released),
     ServiceReleased: (possible_holders.on_service_released,),
-    Readmitted: (adoption.on_readmitted,),
     ViewFormed: (
         replication.on_view_formed,
-        adoption.on_view_formed,
         proofs.on_view_formed,
         reconciler.on_view_formed,
         abandonment.on_view_formed,
         inventory.on_view_formed,
         activation.on_view_formed,
-        knowledge.on_view_formed,
+        mirror_state.on_view_formed,
         possible_holders.on_view_formed,
         coordinator.on_view_formed,
         witnesses.on_view_formed,

@@ -25,7 +25,8 @@ class State(StatusScope):
     @classmethod
     def from_config(cls, config: Config) -> "State":
         """Return the state of a core that has just started."""
-        me, cluster = config.me, config.cluster
+        me = config.me
+        cluster = config.cluster
         lowest_level = OLDEST_MEMBER if config.protocol >= REFUSES_SINCE else FIRST  # the simulator also plays earlier levels
         return cls(
             config=config,

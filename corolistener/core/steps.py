@@ -12,7 +12,6 @@ from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import (
     agents,
-    alone,
     eviction,
     hold_ending,
     holds,
@@ -20,10 +19,11 @@ from corolistener.core.fencing import (
     proofs,
     schedule,
     start_grace,
+    surviving_half,
     vm_witness,
 )
 from corolistener.core.hold import permit
-from corolistener.core.ledger import abstention, recovered, replication, resignation, sweep, sync
+from corolistener.core.ledger import abstention, forced_recovery, replication, resignation, sweep, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -37,7 +37,7 @@ from corolistener.core.mastership import (
     standby,
 )
 from corolistener.core.membership import connectivity, recount, uplink, view_changes
-from corolistener.core.mirrors import deciding, knowledge, upkeeping
+from corolistener.core.mirrors import mirror_state, row_changes, scrub_schedule
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Rows
 from corolistener.core.operators import grants, ledger_requests, results, vm_requests
@@ -49,16 +49,16 @@ from corolistener.core.vms import (
     departure,
     image_locks,
     inventory,
-    mirrored,
+    mirror_access,
     outages,
     poison,
     reconciler,
     self_fencing,
 )
-from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
+from corolistener.core.vms.belongings import copy_status, custody, fetching, leftovers, receipts
 from corolistener.core.vms.isolation import nfs_locks, stages, timeouts
 from corolistener.core.vms.transfers import watch
-from corolistener.core.vms.watchdog import device, feeding, waiving
+from corolistener.core.vms.watchdog import device, feeding, proof_waiver
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
 from corolistener.ids import Instant
@@ -68,7 +68,7 @@ Deadlines = Iterable[Instant | None]
 
 def _read_mirror_rows(s: State, now: Instant) -> Deadlines:
     """Read the rows of the mirrors. This step decides nothing, and all others need its result."""
-    knowledge.refresh_from_ledger(s)
+    mirror_state.refresh_from_ledger(s)
     return ()
 
 
@@ -102,7 +102,7 @@ def _run_xapi_mode(s: State, now: Instant) -> Deadlines:
 def _update_arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.follow_arming_order(s, now)
-    waiving.advance_waiver(s)
+    proof_waiver.advance_waiver(s)
     timeouts.choose_timeout_and_announce(s)
     permit.announce_ability_to_hold(s)
     return ()
@@ -198,7 +198,7 @@ def _sync_belongings(s: State, now: Instant) -> Deadlines:
     receipts.store_for_arrived_vms(s)
     custody.start_due_copies_and_restores(s, now)
     leftovers.clear_departed_vms(s, now)
-    standing.refresh_copies_report(s)
+    copy_status.refresh_copies_report(s)
     return custody.next_deadlines(s)
 
 
@@ -215,7 +215,7 @@ def _update_hold(s: State, now: Instant) -> Deadlines:
 
 def _tend_mirrors(s: State, now: Instant) -> Deadlines:
     """Tend this host's copies of mirrors. This step runs before the VM step, so that no VM starts beside a demotion."""
-    return mirrored.tend_local_mirrors(s, now)
+    return mirror_access.tend_local_mirrors(s, now)
 
 
 def _reconcile_vms(s: State, now: Instant) -> Deadlines:
@@ -253,12 +253,12 @@ def _fence_lost_nodes(s: State, now: Instant) -> Deadlines:
     vm_witness.drop_ended_hearings(s)
     poison_requests.send_and_check_requests(s, now)
     agents.reconcile_fence_agents(s, now)
-    alone.go_on_alone_if_proven(s, now)
+    surviving_half.go_on_alone_if_proven(s, now)
     return (
         *schedule.next_deadlines(s, now),
         *agents.next_deadlines(s),
         *proofs.reminder_deadlines(s, now),
-        *alone.next_deadlines(s),
+        *surviving_half.next_deadlines(s),
         *vm_witness.next_deadlines(s),
     )
 
@@ -268,7 +268,9 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
 
     def next_requested_rows() -> Rows:
         judge = partial(tolerance.objection_to_change, s)
-        rows = resignation.next_sync_change(s) or deciding.next_mirror_changes(s) or recovered.rows_for_returning_nodes(s)
+        rows = (
+            resignation.next_sync_change(s) or row_changes.next_mirror_changes(s) or forced_recovery.rows_for_returning_nodes(s)
+        )
         rows = rows or vm_requests.serve_queued_requests(s, judge, now)
         rows = rows or database.next_lineage_rows(s) or database_hosts.next_host_list_rows(s)
         rows = (
@@ -277,7 +279,7 @@ def _propose_ledger_change(s: State, now: Instant) -> Deadlines:
             or shared_settings.rows_for_accepted_offer(s)
             or drill_orders.clean_up_after_drill(s, now)
         )
-        return rows or upkeeping.next_upkeep_changes(s)
+        return rows or scrub_schedule.next_upkeep_changes(s)
 
     relocation.propose_next_change(s, now, next_requested_rows, partial(tolerance.is_kept_after, s))
     resignation.propose_as_leaving_master(s)
@@ -332,7 +334,7 @@ def run_pass(s: State, now: Instant) -> None:
     """Run all steps, and record when the next pass is due."""
     before = len(s.out.actions)
     s.pace.due = _earliest_after([at for step in STEPS for at in step(s, now)], now)
-    s.pace.batch_at = Instant(now + pass_gate.BATCH_MS)
+    s.pace.record_pass(pass_gate.pass_interval_ms(s), now)
     s.pace.last_pass_was_idle = all(map(pass_gate.needs_no_follow_up_pass, s.out.actions[before:]))
 
 

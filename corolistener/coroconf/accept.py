@@ -54,7 +54,10 @@ def one_of(*words: str) -> Check:
     return lambda value: "" if value in words else "one of " + ", ".join(words)
 
 
-U8, U16, U32, I32 = number(0, 2**8 - 1), number(0, 2**16 - 1), number(0, 2**32 - 1), number(-(2**31), 2**31 - 1)
+U8 = number(0, 2**8 - 1)
+U16 = number(0, 2**16 - 1)
+U32 = number(0, 2**32 - 1)
+I32 = number(-(2**31), 2**31 - 1)
 YES_NO = one_of("yes", "no")
 
 

@@ -49,7 +49,9 @@ DURATIONS = (
 )
 """The durations to convert. Each row is (cluster.conf element, attribute, settings table, settings key, minimum, maximum)."""
 FOR_EVER = "-1"
-NODES_MOST, ELEMENTS_MOST, ATTRIBUTES_MOST = 2000, 20_000, 50_000
+NODES_MOST = 2000
+ELEMENTS_MOST = 20_000
+ATTRIBUTES_MOST = 50_000
 DEVICE_MOST = 4096
 """The maximum number of characters in the attributes of a <fencedevice>. Each node that uses the device gets a copy."""
 CAUSES = (
@@ -179,7 +181,8 @@ def _pop_known_keys(attributes: Values, section: str) -> Values:
 
 
 def _convert_totem(work: _Work) -> None:
-    cluster, old = work.root.attrib, work.consume_attributes("totem")
+    cluster = work.root.attrib
+    old = work.consume_attributes("totem")
     version = work.pop_number(cluster, "config_version") or "1"
     values = {"version": "2", "cluster_name": cluster.pop("name", ""), "config_version": version}
     values["keyfile"] = keyfile = work.consume_attributes("cman").pop("keyfile", "") or old.pop("keyfile", "")

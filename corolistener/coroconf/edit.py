@@ -24,7 +24,8 @@ def set_value(document: Document, section: Section, key: str, value: str) -> Doc
 
 def set_values(document: Document, key: str, values: Iterable[tuple[Section, str]]) -> Document:
     """Set `key` in several sections, with one value per section. The sections must not be nested. Parses the result once."""
-    edits, shown = list[Edit](), ""
+    edits = list[Edit]()
+    shown = ""
     for section, value in values:
         entry = section.entry(key)
         if entry is not None and entry.value == value:

@@ -114,7 +114,8 @@ def read(raw: bytes, last: bool) -> Line:
     bare = text.lstrip(BLANKS)
     if not bare or bare.startswith(b"#"):
         return Line(Kind.BLANK, b"", b"", b"", b"", raw)
-    before, after = text[: len(text) - len(bare)], raw[len(text) :]
+    before = text[: len(text) - len(bare)]
+    after = raw[len(text) :]
     if b"{" in bare:
         return _parse_opening_line(before, bare, after)
     if b":" in bare:
@@ -138,8 +139,10 @@ def _parse_opening_line(before: bytes, bare: bytes, after: bytes) -> Line:
 
 def _parse_entry_line(before: bytes, bare: bytes, after: bytes) -> Line:
     head, colon, rest = bare.partition(b":")
-    name, value = head.rstrip(BLANKS), rest.lstrip(BLANKS)
+    name = head.rstrip(BLANKS)
+    value = rest.lstrip(BLANKS)
     if not value:  # keep the blanks after the colon in `between`, so that a value that is set later follows them
-        rest, after = after[: len(after) - len(after.lstrip(BLANKS))], after.lstrip(BLANKS)
+        rest = after[: len(after) - len(after.lstrip(BLANKS))]
+        after = after.lstrip(BLANKS)
     between = head[len(name) :] + colon + rest[: len(rest) - len(value)]
     return Line(Kind.ENTRY, before, name, between, value, after)

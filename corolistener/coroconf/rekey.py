@@ -9,7 +9,8 @@ from corolistener.coroconf.edit import remove, set_value
 from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 
-MISS_COUNT, AT_ONCE = "totem.miss_count_const", "1"
+MISS_COUNT = "totem.miss_count_const"
+AT_ONCE = "1"
 """MISS_COUNT is the name of a corosync setting: the number of token rotations before a missing message is requested again.
 While the encryption key changes, this setting must have the value AT_ONCE."""
 ADVICE = f"{MISS_COUNT} is now {AT_ONCE}, so that the new key or cipher does not split the ring; you may set it back"

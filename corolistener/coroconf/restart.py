@@ -58,5 +58,6 @@ def _text_or_default(value: object, path: str) -> str:
 
 def _values_by_link(document: Document, path: str) -> dict[str, str]:
     """Return the value of a per-link setting for each link. Links that use the default value are omitted."""
-    key, links = path.removeprefix(f"{LINK}."), document.sections(LINK)
+    key = path.removeprefix(f"{LINK}.")
+    links = document.sections(LINK)
     return {link.get("linknumber") or "0": value for link in links if (value := link.get(key)) and value != DEFAULTS.get(path)}

@@ -14,9 +14,11 @@ from corolistener.coroconf.tree import Document, Section, parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
-DEVICE_MS, DEVICE_SYNC_MS = 1500, 4000
+DEVICE_MS = 1500
+DEVICE_SYNC_MS = 4000
 """A quorum device's `timeout` and `sync_timeout`. corosync's defaults are 10 s and 30 s, and the lease contains the latter."""
-ARBITER_MS, ARBITER_SYNC_MS = 10_000, 2000
+ARBITER_MS = 10_000
+ARBITER_SYNC_MS = 2000
 """The same for the arbiter. The first outlasts a restart of the daemon. The second makes the lease outlast the ballot."""
 
 

@@ -69,8 +69,10 @@ def needs_no_probation(old: bytes, new: bytes) -> bool:
     That holds for a change that cannot break the ring, and for a change between two_node and a quorum device. After a cut, the
     node without the device's vote would roll back to two_node, and so give itself a quorum.
     """
-    before, after = parse(old), parse(new)
-    was, facts = read_facts(before), read_facts(after)
+    before = parse(old)
+    after = parse(new)
+    was = read_facts(before)
+    facts = read_facts(after)
     counted = facts.expected_votes in (None, sum(node.votes for node in facts.nodes) + facts.device_votes)
     if was.qdevice != facts.qdevice and counted:
         return _comparable_content(before.root, HARMLESS | TIE_BREAK) == _comparable_content(after.root, HARMLESS | TIE_BREAK)

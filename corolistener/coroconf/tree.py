@@ -178,7 +178,9 @@ class _Open:
     """A section whose closing brace has not been read yet."""
 
     def __init__(self, path: str, name: str, line: int) -> None:
-        self.path, self.name, self.line = path, name, line
+        self.path = path
+        self.name = name
+        self.line = line
         self.items: list[Entry | Section] = []
 
     def child_path(self, name: str) -> str:

@@ -92,7 +92,8 @@ def _quorum_device_problems(document: Document) -> Iterator[Problem]:
         if number(document, f"quorum.{key}"):
             line = line_of(document, f"quorum.{key}")
             yield error(line, "quorum-device", f"corosync does not start with {key} and a quorum device")
-    expected, votes = number(document, "quorum.expected_votes"), number(document, "quorum.device.votes")
+    expected = number(document, "quorum.expected_votes")
+    votes = number(document, "quorum.device.votes")
     if expected and document.get("quorum.device.votes") is None:
         line = line_of(document, "quorum.device.model")
         yield error(line, "quorum-device", "expected_votes is set, so quorum.device.votes must be set too")

@@ -39,7 +39,8 @@ def claim_problems(document: Document) -> Iterator[Problem]:
 
 def _expected_votes_problems(document: Document, nodes: tuple[Section, ...], device: bool) -> Iterator[Problem]:
     """Report an error if expected_votes is lower than the sum of all votes, including the votes of the quorum device."""
-    expected, everything = number(document, "quorum.expected_votes"), sum(_node_votes(node) for node in nodes)
+    expected = number(document, "quorum.expected_votes")
+    everything = sum(_node_votes(node) for node in nodes)
     most = everything + (number(document, "quorum.device.votes", max(0, everything - 1)) if device else 0)
     if nodes and 0 < expected < most:
         what = f"all nodes{' and the quorum device' if device else ''} have {most} votes"

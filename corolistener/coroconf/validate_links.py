@@ -55,7 +55,8 @@ def _settings_by_link(interfaces: tuple[Section, ...]) -> Mapping[int, Link]:
 
 def ping_timeouts(document: Document, token: int) -> dict[int, int]:
     """Return the knet_ping_timeout (ms) of each link. corosync's default is half the token timeout."""
-    nodes, given = document.sections("nodelist.node"), _settings_by_link(document.sections("totem.interface"))
+    nodes = document.sections("nodelist.node")
+    given = _settings_by_link(document.sections("totem.interface"))
     used = [link for link in range(LINKS) if link == 0 or any(node.get(f"ring{link}_addr") for node in nodes)]
     values = {link: entry.value for link, keys in given.items() if (entry := keys.get("knet_ping_timeout"))}
     return {link: int(value) if (value := values.get(link, "")).isdecimal() else token // 2 for link in used}
@@ -65,7 +66,8 @@ def _link_number_problems(interfaces: tuple[Section, ...]) -> Iterator[Problem]:
     """Warn if several interface sections configure the same link, because the author probably meant different links."""
     seen: dict[int, int] = {}
     for section in interfaces:
-        number, given = _link_number(section), section.get("linknumber") is not None
+        number = _link_number(section)
+        given = section.get("linknumber") is not None
         if number in seen:
             why = f"overrides values in the section for link {number} in line {seen[number]}"
             yield warning(section.line, "linknumber", why if given else f"without a linknumber: {why}")
@@ -100,7 +102,8 @@ def _explain_no_multicast(document: Document, transport: str) -> str:
 
 def _used_link_problems(document: Document, number: int, link: Link, transport: str) -> Iterator[Problem]:
     """Report the problems of a link that corosync uses."""
-    nodes, line = document.sections("nodelist.node"), min(entry.line for entry in link.values())
+    nodes = document.sections("nodelist.node")
+    line = min(entry.line for entry in link.values())
     if number >= LINKS:
         yield error(line, "linknumber", f"links are numbered 0 to {LINKS - 1}")
     elif nodes and nodes[0].get(f"ring{number}_addr") is None:
@@ -136,7 +139,8 @@ def _udp_destination_problems(document: Document, link: Link) -> Iterator[Proble
 
     The group is either set explicitly or derived from the cluster name.
     """
-    group, broadcast = link.get("mcastaddr"), link.get("broadcast")
+    group = link.get("mcastaddr")
+    broadcast = link.get("broadcast")
     if broadcast is not None and broadcast.value == "yes":
         return
     if group is None and document.get("totem.cluster_name") is None:

@@ -10,7 +10,8 @@ from corolistener.coroconf.tree import Document, Section
 from corolistener.coroconf.validate_addresses import address_problems
 from corolistener.errors import ConfigError
 
-HOST_NAME, DOTTED = addresses.HOST_NAME, re.compile(r"[0-9.]+")
+HOST_NAME = addresses.HOST_NAME
+DOTTED = re.compile(r"[0-9.]+")
 """For programs: patterns of a host name, and of a text of digits and dots. The checks use coroconf.addresses."""
 KNET_NODEID_MAX = 65535
 """The highest nodeid with knet. knet has 65536 host ids, and id 0 cannot be a node."""

@@ -128,7 +128,8 @@ def _timer_problems(document: Document, transport: str) -> Iterator[Problem]:
 
 def _knet_ping_problems(document: Document, token: int, consensus: int) -> Iterator[Problem]:
     """Warn if knet gives up a link that works, or gives up a dead link too late for another link to save the node."""
-    line, timeouts = line_of(document, "totem.token"), ping_timeouts(document, token)
+    line = line_of(document, "totem.token")
+    timeouts = ping_timeouts(document, token)
     hasty = [str(link) for link, timeout in timeouts.items() if timeout < PING_STEADY_MS]
     if token < KNET_STEADY_MS and hasty:
         why = f"a token of {token} ms is unstable with knet's default ping timers: set knet_ping_timeout to 1000 and"

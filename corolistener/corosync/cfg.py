@@ -100,7 +100,8 @@ class Cfg(Handle):
         corosync 3.1.7 reports all addresses with the address family of the first address. If a node has both IPv4 and IPv6
         links, use only the first address, and take the others from node_status().
         """
-        addresses, count = ffi.new("corosync_cfg_node_address_t[]", lib.CFG_MAX_LINKS), ffi.new("int *")
+        addresses = ffi.new("corosync_cfg_node_address_t[]", lib.CFG_MAX_LINKS)
+        count = ffi.new("int *")
         self._call_checked(lib.corosync_cfg_get_node_addrs, node, lib.CFG_MAX_LINKS, count, addresses)
         return tuple(_format_sockaddr(addresses[i]) for i in range(count[0]))
 

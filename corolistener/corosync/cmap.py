@@ -109,7 +109,8 @@ class Cmap(Reader):
     def keys(self, prefix: str = "") -> list[str]:
         """The keys that begin with `prefix`, or all keys, sorted."""
         start = c_string("cmap_iter_init", prefix, lib.CMAP_KEYNAME_MAXLEN) if prefix else ffi.NULL
-        iteration, name = ffi.new("cmap_iter_handle_t *"), ffi.new("char[]", lib.CMAP_KEYNAME_MAXLEN + 1)
+        iteration = ffi.new("cmap_iter_handle_t *")
+        name = ffi.new("char[]", lib.CMAP_KEYNAME_MAXLEN + 1)
         self._call_checked(lib.cmap_iter_init, start, iteration)
         found = []
         try:

@@ -30,7 +30,8 @@ class Reader(Handle):
 
     def _read_type_and_bytes(self, key: bytes) -> tuple[int, bytes]:
         """Return the type and the raw bytes of a value of any size. Retries if the value grows during the read."""
-        size, kind = ffi.new("size_t *", FIRST_SIZE), ffi.new("cmap_value_types_t *")
+        size = ffi.new("size_t *", FIRST_SIZE)
+        kind = ffi.new("cmap_value_types_t *")
         while True:
             offered = size[0]
             buffer = ffi.new("char[]", offered)

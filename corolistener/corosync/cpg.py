@@ -122,13 +122,15 @@ class Cpg(Handle):
 
     def membership(self, group: str | bytes) -> tuple[Process, ...]:
         """Return the processes in `group`, even if this handle has not joined that group. Empty if there is no such group."""
-        members, count = ffi.new("struct cpg_address[]", lib.CPG_MEMBERS_MAX), ffi.new("int *")
+        members = ffi.new("struct cpg_address[]", lib.CPG_MEMBERS_MAX)
+        count = ffi.new("int *")
         self._call_checked(lib.cpg_membership_get, _encode_group_name("cpg_membership_get", group), members, count)
         return _decode_processes(members, count[0])
 
     def groups(self) -> dict[str, tuple[Process, ...]]:
         """All groups on this ring, and the processes in each group."""
-        iteration, description = ffi.new("cpg_iteration_handle_t *"), ffi.new("struct cpg_iteration_description_t *")
+        iteration = ffi.new("cpg_iteration_handle_t *")
+        description = ffi.new("struct cpg_iteration_description_t *")
         self._call_checked(lib.cpg_iteration_initialize, lib.CPG_ITERATION_ALL, ffi.NULL, iteration)
         found: dict[str, tuple[Process, ...]] = {}
         try:

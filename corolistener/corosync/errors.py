@@ -14,10 +14,13 @@ class CsError(Exception):
     `call` is the C function, `status` the number that it returned. str() is one line that an operator can read.
     """
 
-    status, name, meaning = 0, "unknown", "a status this version does not know"
+    status = 0
+    name = "unknown"
+    meaning = "a status this version does not know"
 
     def __init__(self, call: str, status: int = 0) -> None:
-        self.call, self.status = call, status or type(self).status
+        self.call = call
+        self.status = status or type(self).status
         super().__init__(call, self.status)
 
     def __str__(self) -> str:
@@ -25,123 +28,181 @@ class CsError(Exception):
 
 
 class LibraryUnavailable(CsError):
-    status, name, meaning = 2, "CS_ERR_LIBRARY", "corosync is not running, or the connection to it is broken"
+    status = 2
+    name = "CS_ERR_LIBRARY"
+    meaning = "corosync is not running, or the connection to it is broken"
 
 
 class VersionMismatch(CsError):
-    status, name, meaning = 3, "CS_ERR_VERSION", "the library version is incompatible with corosync"
+    status = 3
+    name = "CS_ERR_VERSION"
+    meaning = "the library version is incompatible with corosync"
 
 
 class InitFailed(CsError):
-    status, name, meaning = 4, "CS_ERR_INIT", "initialisation failed"
+    status = 4
+    name = "CS_ERR_INIT"
+    meaning = "initialisation failed"
 
 
 class Timeout(CsError):
-    status, name, meaning = 5, "CS_ERR_TIMEOUT", "no answer in time"
+    status = 5
+    name = "CS_ERR_TIMEOUT"
+    meaning = "no answer in time"
 
 
 class TryAgain(CsError):
     """A temporary condition: the membership is changing, or a queue is full. The caller must retry, with its own deadline."""
 
-    status, name, meaning = 6, "CS_ERR_TRY_AGAIN", "temporarily unavailable, try again"
+    status = 6
+    name = "CS_ERR_TRY_AGAIN"
+    meaning = "temporarily unavailable, try again"
 
 
 class InvalidParam(CsError):
-    status, name, meaning = 7, "CS_ERR_INVALID_PARAM", "invalid argument"
+    status = 7
+    name = "CS_ERR_INVALID_PARAM"
+    meaning = "invalid argument"
 
 
 class NoMemory(CsError):
-    status, name, meaning = 8, "CS_ERR_NO_MEMORY", "out of memory"
+    status = 8
+    name = "CS_ERR_NO_MEMORY"
+    meaning = "out of memory"
 
 
 class BadHandle(CsError):
     """The handle is not valid. Every call on a closed handle also raises this, without a request to corosync."""
 
-    status, name, meaning = 9, "CS_ERR_BAD_HANDLE", "the handle is closed or was never open"
+    status = 9
+    name = "CS_ERR_BAD_HANDLE"
+    meaning = "the handle is closed or was never open"
 
 
 class Busy(CsError):
-    status, name, meaning = 10, "CS_ERR_BUSY", "busy with an earlier request"
+    status = 10
+    name = "CS_ERR_BUSY"
+    meaning = "busy with an earlier request"
 
 
 class Access(CsError):
-    status, name, meaning = 11, "CS_ERR_ACCESS", "permission denied"
+    status = 11
+    name = "CS_ERR_ACCESS"
+    meaning = "permission denied"
 
 
 class NotExist(CsError):
-    status, name, meaning = 12, "CS_ERR_NOT_EXIST", "no such thing"
+    status = 12
+    name = "CS_ERR_NOT_EXIST"
+    meaning = "no such thing"
 
 
 class NameTooLong(CsError):
-    status, name, meaning = 13, "CS_ERR_NAME_TOO_LONG", "a name is too long or too short"
+    status = 13
+    name = "CS_ERR_NAME_TOO_LONG"
+    meaning = "a name is too long or too short"
 
 
 class Exist(CsError):
-    status, name, meaning = 14, "CS_ERR_EXIST", "the object already exists"
+    status = 14
+    name = "CS_ERR_EXIST"
+    meaning = "the object already exists"
 
 
 class NoSpace(CsError):
-    status, name, meaning = 15, "CS_ERR_NO_SPACE", "no space left"
+    status = 15
+    name = "CS_ERR_NO_SPACE"
+    meaning = "no space left"
 
 
 class Interrupt(CsError):
-    status, name, meaning = 16, "CS_ERR_INTERRUPT", "interrupted by a signal"
+    status = 16
+    name = "CS_ERR_INTERRUPT"
+    meaning = "interrupted by a signal"
 
 
 class NameNotFound(CsError):
-    status, name, meaning = 17, "CS_ERR_NAME_NOT_FOUND", "name not found"
+    status = 17
+    name = "CS_ERR_NAME_NOT_FOUND"
+    meaning = "name not found"
 
 
 class NoResources(CsError):
-    status, name, meaning = 18, "CS_ERR_NO_RESOURCES", "resources are exhausted"
+    status = 18
+    name = "CS_ERR_NO_RESOURCES"
+    meaning = "resources are exhausted"
 
 
 class NotSupported(CsError):
-    status, name, meaning = 19, "CS_ERR_NOT_SUPPORTED", "not supported"
+    status = 19
+    name = "CS_ERR_NOT_SUPPORTED"
+    meaning = "not supported"
 
 
 class BadOperation(CsError):
-    status, name, meaning = 20, "CS_ERR_BAD_OPERATION", "the operation is not possible here"
+    status = 20
+    name = "CS_ERR_BAD_OPERATION"
+    meaning = "the operation is not possible here"
 
 
 class FailedOperation(CsError):
-    status, name, meaning = 21, "CS_ERR_FAILED_OPERATION", "the operation failed"
+    status = 21
+    name = "CS_ERR_FAILED_OPERATION"
+    meaning = "the operation failed"
 
 
 class MessageError(CsError):
-    status, name, meaning = 22, "CS_ERR_MESSAGE_ERROR", "message error"
+    status = 22
+    name = "CS_ERR_MESSAGE_ERROR"
+    meaning = "message error"
 
 
 class QueueFull(CsError):
-    status, name, meaning = 23, "CS_ERR_QUEUE_FULL", "a queue is full"
+    status = 23
+    name = "CS_ERR_QUEUE_FULL"
+    meaning = "a queue is full"
 
 
 class QueueNotAvailable(CsError):
-    status, name, meaning = 24, "CS_ERR_QUEUE_NOT_AVAILABLE", "a queue is not available"
+    status = 24
+    name = "CS_ERR_QUEUE_NOT_AVAILABLE"
+    meaning = "a queue is not available"
 
 
 class BadFlags(CsError):
-    status, name, meaning = 25, "CS_ERR_BAD_FLAGS", "bad flags"
+    status = 25
+    name = "CS_ERR_BAD_FLAGS"
+    meaning = "bad flags"
 
 
 class TooBig(CsError):
-    status, name, meaning = 26, "CS_ERR_TOO_BIG", "too big"
+    status = 26
+    name = "CS_ERR_TOO_BIG"
+    meaning = "too big"
 
 
 class NoSections(CsError):
-    status, name, meaning = 27, "CS_ERR_NO_SECTIONS", "nothing more to iterate over"
+    status = 27
+    name = "CS_ERR_NO_SECTIONS"
+    meaning = "nothing more to iterate over"
 
 
 class ContextNotFound(CsError):
-    status, name, meaning = 28, "CS_ERR_CONTEXT_NOT_FOUND", "context not found"
+    status = 28
+    name = "CS_ERR_CONTEXT_NOT_FOUND"
+    meaning = "context not found"
 
 
 class TooManyGroups(CsError):
-    status, name, meaning = 30, "CS_ERR_TOO_MANY_GROUPS", "too many groups"
+    status = 30
+    name = "CS_ERR_TOO_MANY_GROUPS"
+    meaning = "too many groups"
 
 
 class Security(CsError):
-    status, name, meaning = 100, "CS_ERR_SECURITY", "refused for security reasons"
+    status = 100
+    name = "CS_ERR_SECURITY"
+    meaning = "refused for security reasons"
 
 
 BY_STATUS = {kind.status: kind for kind in CsError.__subclasses__()}

@@ -45,7 +45,10 @@ class Library:
         finalize: Callable[[int], int],
         one_nonblocking: int,
     ) -> None:
-        self.ffi, self.fd_get, self.dispatch, self.finalize = ffi, fd_get, dispatch, finalize
+        self.ffi = ffi
+        self.fd_get = fd_get
+        self.dispatch = dispatch
+        self.finalize = finalize
         self.one_nonblocking = one_nonblocking
         self.inboxes: dict[int, Inbox] = {}
 
@@ -82,7 +85,8 @@ class Handle:
 
     def __init__(self, library: Library, handle: int) -> None:
         """Take over a `handle` that the C library has just opened."""
-        self._library, self._handle = library, handle
+        self._library = library
+        self._handle = handle
         turns = type(self).turns
         self.await_turn = _skip_waiting if turns is None else turns()
         self._calling = allocate_lock()
@@ -133,7 +137,8 @@ class Handle:
         If the connection breaks, the buffered events are returned first, and the next dispatch() raises the error. If a
         callback fails, its exception is raised at once, and the next dispatch() returns the buffered events.
         """
-        library, inbox = self._library, self._inbox
+        library = self._library
+        inbox = self._inbox
         if not self._handle:
             raise BadHandle(library.dispatch.__name__)
         status = OK

@@ -19,8 +19,10 @@ class Tracker(Handle):
     def __init__(self) -> None:
         model = ffi.new("quorum_model_v1_data_t *")
         model.model = lib.QUORUM_MODEL_V1
-        model.quorum_notify_fn, model.nodelist_notify_fn = lib.quorum_changed, lib.quorum_nodelist_changed
-        handle, kind = ffi.new("quorum_handle_t *"), ffi.new("uint32_t *")
+        model.quorum_notify_fn = lib.quorum_changed
+        model.nodelist_notify_fn = lib.quorum_nodelist_changed
+        handle = ffi.new("quorum_handle_t *")
+        kind = ffi.new("uint32_t *")
         data = ffi.cast("quorum_model_data_t *", model)
         status = lib.quorum_model_initialize(handle, lib.QUORUM_MODEL_V1, data, kind, ffi.NULL)
         check("quorum_model_initialize", status)

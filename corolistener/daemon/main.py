@@ -150,11 +150,9 @@ async def _run_daemon(
     node = Node(settings, me, cluster, log, notifier, device, kept)
     pull = _create_pull_server(settings, node)
     operators = Operators(node, pull)
-    operators.unmanaged, operators.edit, operators.guarded = (
-        node.vms.unmanaged_vms,
-        node.vms.edit_unmanaged_policy,
-        node.vms.guarded,
-    )
+    operators.unmanaged = node.vms.unmanaged_vms
+    operators.edit = node.vms.edit_unmanaged_policy
+    operators.guarded = node.vms.guarded
     control = ControlServer(settings.paths.run, settings.control.group or "", lambda code, fields: log.say(code, **fields))
     served = _register_verbs(operators, control.sessions, history)
     shutdown = cman.register_verbs(operators, control.sessions)
@@ -381,7 +379,10 @@ class _Shell:
     """
 
     def __init__(self, path: str | None, node: Node, operators: Operators, shutdown: Shutdown) -> None:
-        self._path, self._node, self._operators, self._shutdown = path, node, operators, shutdown
+        self._path = path
+        self._node = node
+        self._operators = operators
+        self._shutdown = shutdown
         node.shared.apply = self.apply_settings
         self.kept = False
         self._again = False
@@ -450,7 +451,8 @@ class _Shell:
 
         No host names are resolved. Files are read in a thread, because the disk may hang.
         """
-        node, log = self._node, self._node.log
+        node = self._node
+        log = self._node.log
         try:
             fresh = await run_in_thread(lambda: settings_module.load_to_run(self._path))
         except (CorolistenerError, OSError) as error:

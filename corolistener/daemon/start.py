@@ -51,7 +51,9 @@ def wait_for_prerequisites(settings: Settings, ended: Callable[[], bool]) -> Her
     except MissingError as error:
         missing = str(error)
     let_go.release_recorded_duties(settings.paths.run)
-    log, notifier, said = Log(settings.log), Notifier(), ""
+    log = Log(settings.log)
+    notifier = Notifier()
+    said = ""
     notifier.send_ready()
     try:
         while not ended():

@@ -6,7 +6,7 @@ import msgspec
 
 from corolistener.answers.diagnosis import Problem
 from corolistener.diagnosis.causes import group_by_cause
-from corolistener.diagnosis.lasting import Key, Lasting
+from corolistener.diagnosis.debounce import Key, Lasting
 from corolistener.history.memory import Findings
 from corolistener.text import incident_text, render, vm_text
 from corolistener.wire.notices import OPEN, OVER, PROBLEM, PROBLEM_OVER, Job

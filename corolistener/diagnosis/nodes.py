@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
-from corolistener.core.model.closed import REMEDIES, Closed
+from corolistener.core.model.ineligibility import REMEDIES, Closed
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
@@ -91,7 +91,8 @@ def _daemonless_nodes(answers: Answers, besides: int) -> list[int]:
 )
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven_debts(answers):
-        node, details = debt["node"], [f"{vm_text.format_count(debt['vms'])} waiting"]
+        node = debt["node"]
+        details = [f"{vm_text.format_count(debt['vms'])} waiting"]
         if debt["agent_waits_ms"]:
             grace = f"{render.upper_limit(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
             details.append(f"it gets {grace} to appear, after a start or an outage of the network")

@@ -76,7 +76,8 @@ def names_with_problem(answers: Answers, code: str) -> frozenset[str] | None:
 
 def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
     """Describe a group by the VMs that it names. `otherwise`: the reason of a VM that has none of its own."""
-    vms, count = group["vms"], group["count"]
+    vms = group["vms"]
+    count = group["count"]
     reasons = {vm["name"]: "; ".join(vm_text.describe_problems(vm, names.by_id)) or otherwise for vm in vms}
     if len(set(reasons.values())) > 1:
         why = "; ".join(f"{name}: {reason}" for name, reason in reasons.items() if reason)
@@ -84,10 +85,13 @@ def _group_fault(group: Notable, names: Names, state: str, otherwise: str = "") 
         why = next(iter(reasons.values()), render.OWED.get(group["kind"], ""))
     if vms and count == 1:
         subject = vms[0]["name"]
-        text, remedy = f"{subject} on {names(vms[0]['node'])} is {state}", f"see `{commands.vm_command('show', subject)}`"
+        text = f"{subject} on {names(vms[0]['node'])} is {state}"
+        remedy = f"see `{commands.vm_command('show', subject)}`"
     else:
-        subject, some = vm_text.format_count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
-        text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
+        subject = vm_text.format_count(count)
+        some = ", ".join(reasons) + (", ..." if count > len(vms) else "")
+        text = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else "")
+        remedy = LIST
     if group["kind"] == "mirror":
         remedy = f"see {mirrors.LIST}"
     if state == NOT_PROTECTED:

@@ -147,7 +147,8 @@ def restore_segment(saved: Saved) -> Segment | None:
         Core(segment.state.config)
     except Exception:  # noqa: BLE001 - the constructors run on the values of another release, and can raise anything
         return None
-    events, actions = get_args(Event), get_args(Action)
+    events = get_args(Event)
+    actions = get_args(Action)
     known = all(isinstance(e.event, events) and all(isinstance(a, actions) for a in e.actions) for e in segment.entries)
     return segment if known and saved.header == HEADER and isinstance(segment.state, State) else None
 

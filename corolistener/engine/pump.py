@@ -72,7 +72,8 @@ class Pump:
     ) -> None:
         self.core = Core(config)
         self.journal = Journal(self.core)
-        self.ring, self.teller = ring, teller
+        self.ring = ring
+        self.teller = teller
         self.events: deque[Heard] = deque()
         self.speech = Speech(config.me, config.pid)
         self.send_at: Instant | None = None
@@ -85,7 +86,8 @@ class Pump:
         """Whether the keeper holds, by its own report. A core may break before it has read that."""
         self._revoked = False
         self.letting_go: list[Action] = []
-        self.effects, self.deadlines_ms = effects, deadlines_ms
+        self.effects = effects
+        self.deadlines_ms = deadlines_ms
         self.goes_on = goes_on
         self.lanes: dict[str, Lane] = {}
 
@@ -156,7 +158,8 @@ class Pump:
         if self.broken is not None:
             self._step_broken_core(event, now)
             return
-        before, actions = self.core.mode, list[Action]()
+        before = self.core.mode
+        actions = list[Action]()
         try:
             actions = self.core.step(event, now)
             check_invariants(self.core, actions, before, now)

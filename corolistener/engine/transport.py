@@ -104,7 +104,9 @@ class Speech:
     """
 
     def __init__(self, me: NodeId, pid: int = 0, decode: Decode = wire.decode) -> None:
-        self.me, self.pid, self.decode = me, pid, decode
+        self.me = me
+        self.pid = pid
+        self.decode = decode
         self.waiting: deque[tuple[Message, bytes]] = deque()
         self.beat: Frame | None = None
         self.long: Long | None = None
@@ -299,5 +301,6 @@ class Speech:
         """
         self.partial.clear()
         if self.long is not None and (self.long.frames or self.long.back):
-            message, self.long = self.long.message, None
+            message = self.long.message
+            self.long = None
             self.waiting.appendleft((message, self._encode(message)))

@@ -27,7 +27,8 @@ UNSEEN = NEVER + 1
 """The time of a problem that has been out of sight for the delay. Its end must not be sent yet, and its return is news."""
 STORED_MS = 2000
 """The time that the nodes get to store the end of an incident, because its text is read from their stores."""
-ENDED_MOST, ENDED_MS = 50, 24 * 3_600_000
+ENDED_MOST = 50
+ENDED_MS = 24 * 3_600_000
 """The number of ended incidents that can wait for their notification, and the time after which they are dropped."""
 STARTING = 10
 """After its start, a daemon waits for the other nodes for this many delays, because machines do not boot at the same time."""
@@ -37,7 +38,9 @@ class Alerts:
     """The subjects of notifications, as one node sees them. `ended`: the incidents that an earlier process has left."""
 
     def __init__(self, core: "Questions", findings: Findings, now: int, ended: Sequence[str] = ()) -> None:
-        self._core, self._findings, self._started = core, findings, now
+        self._core = core
+        self._findings = findings
+        self._started = now
         self._all_seen = self._leased = False
         self._since: Due = {}
         self.ended = dict.fromkeys(ended, now)

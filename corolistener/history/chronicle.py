@@ -62,7 +62,10 @@ class Chronicle:
         findings: Findings,
         waiting: dict[str, int] | None = None,
     ) -> None:
-        self._core, self._status, self._now, self._write = core, status, now, write
+        self._core = core
+        self._status = status
+        self._now = now
+        self._write = write
         self._tracker = Tracker(core, now, write, memory, findings.on_incident_ended)
         self.crashes = Crashes(core, now, write, memory, findings.on_incident_ended)
         self._findings = findings
@@ -108,7 +111,8 @@ class Chronicle:
         minute, while no VM waits."""
         if not isinstance(event, InstanceChanged):
             return False
-        before, self._reports[event.name] = self._reports.get(event.name), hash(event)
+        before = self._reports.get(event.name)
+        self._reports[event.name] = hash(event)
         return before == self._reports[event.name] and not self._waiting
 
     def flush(self) -> None:
@@ -123,7 +127,8 @@ class Chronicle:
         piece of work, so that the core can take steps in between."""
         self._tracker.observe_situation(self._now())
         self.flush()
-        status, page = self._status(), self._core.list_vms(Selection(most=PAGE))
+        status = self._status()
+        page = self._core.list_vms(Selection(most=PAGE))
         cluster, nodes = cluster_and_node_facts(status, page["nodes"])
         self._findings.lost -= {node["id"] for node in nodes if node["member"]}
         self._write_state_if_changed("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")

@@ -15,7 +15,8 @@ from corolistener.effects.store.reader import Row
 from corolistener.effects.store.record import INCIDENT_VM, MANAGER, parse_epoch
 from corolistener.history.incidents import Incident, Step, event_key
 
-DISCARDED, FOLLOWS = "database-discarded", "database-follows"
+DISCARDED = "database-discarded"
+FOLLOWS = "database-follows"
 STOPPED = ("vm-suspended", "vm-started", "vm-resumed")
 """The log codes by which a node shows that a VM did not run all the time."""
 
@@ -60,7 +61,8 @@ class Transactions(NamedTuple):
 
 def vm_outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
     """Return the outage of each VM, sorted by name. An outage lasts from the VM's first loss to its last start."""
-    ran_on, alive = _vms_never_stopped(steps), unattended_nodes(steps)
+    ran_on = _vms_never_stopped(steps)
+    alive = unattended_nodes(steps)
     found = (
         _collect_outages(incident, (step for step in steps if step.row["fields"].get("vm"))) if not incident.of_links else {}
     )
@@ -69,10 +71,14 @@ def vm_outages(incident: Incident, steps: Sequence[Step]) -> list[Outage]:
 
 
 def _collect_outages(incident: Incident, steps: Iterable[Step]) -> dict[str, Outage]:
-    found, unlogged = dict[str, Outage](), [] if incident.quorum_kept else incident.lost
+    found = dict[str, Outage]()
+    unlogged = [] if incident.quorum_kept else incident.lost
     for ms, row in steps:
-        code, fields, name = row["code"], row["fields"], row["fields"]["vm"]
-        outage, node = found.get(name), int(fields.get("node") or row["node"])
+        code = row["code"]
+        fields = row["fields"]
+        name = row["fields"]["vm"]
+        outage = found.get(name)
+        node = int(fields.get("node") or row["node"])
         if outage is not None:
             _update_outage(outage, ms, row, node)
         elif code == "vm-suspended" or (code == INCIDENT_VM and fields["state"] == "lost"):
@@ -107,16 +113,23 @@ def _vms_never_stopped(steps: Sequence[Step]) -> set[str]:
 
 
 def _update_outage(outage: Outage, ms: int, row: Row, node: int) -> None:
-    code, state = row["code"], row["fields"].get("state", "")
+    code = row["code"]
+    state = row["fields"].get("state", "")
     if code == "vm-owed":
         outage.why = row["fields"]["why"]
     elif code == "vm-suspended" and outage.node is None and not outage.exact:
-        outage.down_ms, outage.exact = ms, True  # the node was isolated but alive, so the VM ran until this suspend
+        # the node was isolated but alive, so the VM ran until this suspend
+        outage.down_ms = ms
+        outage.exact = True
     elif code == "vm-suspended" or (code, state) == (INCIDENT_VM, "lost"):
         if node == outage.node:
-            outage.up_ms, outage.state = None, "lost"
+            outage.up_ms = None
+            outage.state = "lost"
     elif code in ("vm-resumed", INCIDENT_VM) and outage.up_ms is None:
-        outage.node, outage.up_ms, outage.state, outage.why = node, ms, state or "running", ""
+        outage.node = node
+        outage.up_ms = ms
+        outage.state = state or "running"
+        outage.why = ""
         outage.exact = outage.exact and code == "vm-resumed"
 
 
@@ -126,7 +139,8 @@ def manager_downtimes(incident: Incident, steps: Sequence[Step]) -> list[Downtim
     for ms, node, serves, exact in sorted(_manager_state_changes(incident, steps)) if not incident.of_links else ():
         if found and found[-1].up_ms is None:
             if serves:
-                found[-1].node, found[-1].up_ms = node, ms
+                found[-1].node = node
+                found[-1].up_ms = ms
         elif not serves:
             found.append(Downtime(node, max(0, ms), exact))
     return found
@@ -161,7 +175,9 @@ def lost_transactions(incident: Incident, incidents: Sequence[Incident], rows: I
     A server counts them when it first follows the new primary, which can be long after the incident. So the count belongs to
     the last incident with a change of master that the server's node took part in.
     """
-    counted, followed, unknown = 0, set[int](), set[int]()
+    counted = 0
+    followed = set[int]()
+    unknown = set[int]()
     for row in rows:
         node = row["node"]
         if not _is_later_event_of_participant(row, incident):
@@ -182,5 +198,6 @@ def _is_later_event_of_participant(row: Row, incident: Incident) -> bool:
     own = [each for each in incident.marks if each.by == row["node"]]
     if not own and row["node"] not in incident.lost:
         return False
-    ring, began = int(row["ring"].rpartition(".")[2]) if row["ring"] else None, parse_epoch(incident.id)[0]
+    ring = int(row["ring"].rpartition(".")[2]) if row["ring"] else None
+    began = parse_epoch(incident.id)[0]
     return ring > began if ring not in (None, began) else row["time"] >= (own or incident.marks)[0].began

@@ -64,7 +64,11 @@ class Tracker:
     def __init__(
         self, core: Questions, now: Callable[[], int], write: Write, memory: Memory, over: Callable[[Open], None]
     ) -> None:
-        self._core, self._now, self._write, self.memory, self._ended = core, now, write, memory, over
+        self._core = core
+        self._now = now
+        self._write = write
+        self.memory = memory
+        self._ended = over
         self._seen = Situation()
         self._serial = self._newest_ring = 0
         self._serving: NodeId | None = None
@@ -93,8 +97,10 @@ class Tracker:
 
     def observe_situation(self, now: int) -> None:
         """Compare the core's situation with the previous one, and collect the changes."""
-        old, new = self._seen, self._core.incident_facts(Instant(now))
-        self._seen, memory = new, self.memory
+        old = self._seen
+        new = self._core.incident_facts(Instant(now))
+        self._seen = new
+        memory = self.memory
         self._newest_ring = max(self._newest_ring, new.newest_ring)
         if not new.epoch.seq:
             return
@@ -109,7 +115,9 @@ class Tracker:
         self._collect_serving_changes(new, now)
         memory.left = self._core.mode is Mode.LEFT
         if new.leased or memory.epoch != astuple(new.epoch):
-            memory.epoch, memory.members, memory.master = astuple(new.epoch), new.members, new.master
+            memory.epoch = astuple(new.epoch)
+            memory.members = new.members
+            memory.master = new.master
             memory.boots = tuple((node, self._core.boot_id_of(node)) for node in new.members)
 
     def _mark_open_incidents_missed(self) -> None:
@@ -145,7 +153,8 @@ class Tracker:
 
     def _collect_new_failures(self, old: Situation, new: Situation, now: int) -> None:
         """Collect the failures that are new. A daemon that joins cannot count earlier reports, so each epoch counts anew."""
-        found, same = _new_failures(old, new), new.epoch == old.epoch
+        found = _new_failures(old, new)
+        same = new.epoch == old.epoch
         self._serial = self._serial if same else 0
         for of_links, kept in ((False, self._news), (True, self._links)):
             if some := [each for each in found if (each.kind in LINKS) is of_links]:
@@ -204,7 +213,8 @@ class Tracker:
         }
 
     def _write_loss(self, loss: Loss) -> None:
-        leased, ring = loss.leased and self._core.incident_facts(Instant(self._now())).leased, self._core.ring
+        leased = loss.leased and self._core.incident_facts(Instant(self._now())).leased
+        ring = self._core.ring
         incident = self.memory.outage = _extend_or_open_incident(self.memory.outage, loss.id, loss.heard)
         incident.vms |= loss.vms
         incident.quorum_kept &= leased
@@ -216,7 +226,8 @@ class Tracker:
             self._write("incident-vm", loss.heard, ring, vm=name, node=node, state="lost")
 
     def _write_failure(self, known: Open | None, reported: Reported) -> Open:
-        incident, it = _extend_or_open_incident(known, reported.id, reported.at), reported.failure
+        incident = _extend_or_open_incident(known, reported.id, reported.at)
+        it = reported.failure
         incident.add_failure(it.kind.value, [node for node in (it.node, it.other) if node], it.what)
         facts = {"kind": it.kind.value, "node": it.node, "what": it.what, "other": it.other or "", "why": it.why}
         more = {"ms": reported.at - incident.began, "duties": ",".join(self._seen.duties)}
@@ -236,7 +247,8 @@ class Tracker:
 
     def close_finished_incidents(self, vms: Collection[object]) -> None:
         """End the incidents that are over. `vms` contains the names of all managed VMs."""
-        seen, memory = self._seen, self.memory
+        seen = self._seen
+        memory = self.memory
         if not seen.leased or self._news or memory.blackout is not None:
             return
         if (outage := memory.outage) is not None:

@@ -65,7 +65,12 @@ NEAR_MS = 600_000
 """A survivor logs LEFT_BEHIND within this time of the loss. The host may outlive its daemon, and the quorum may come late."""
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
-NODES, POWER, DUTY, HANDOVER, UPLINK, RING_LINK = "nodes", "power", "duty", "handover", "uplink", "ring-link"
+NODES = "nodes"
+POWER = "power"
+DUTY = "duty"
+HANDOVER = "handover"
+UPLINK = "uplink"
+RING_LINK = "ring-link"
 STORAGE = "storage"
 CRASHED = "crash"
 """The kinds of failures."""
@@ -207,13 +212,15 @@ class Step(NamedTuple):
 
 def group_incidents(rows: Sequence[Row]) -> list[Incident]:
     """Return the incidents, oldest first. `rows` contains the events whose codes are in MARKS."""
-    about, marks = defaultdict[tuple[str, str], list[Row]](list), defaultdict[str, list[Mark]](list)
+    about = defaultdict[tuple[str, str], list[Row]](list)
+    marks = defaultdict[str, list[Mark]](list)
     for row in sorted(rows, key=lambda each: (each["node"], each["boot_ms"])):
         if row["code"] in (LOSS, FAILURE):
             marks[row["fields"]["incident"]].append(Mark.from_row(row))
         else:
             about[row["code"], row["fields"]["incident"]].append(row)
-    found, owners = list[Incident](), dict[str, Incident]()
+    found = list[Incident]()
+    owners = dict[str, Incident]()
     for part in sorted(marks, key=incident_sort_key):
         own = sorted(marks[part], key=_mark_sort_key)
         incident = next((owners[each.first] for each in own if each.first in owners), None)
@@ -326,7 +333,8 @@ def _aligned_start_times(incident: Incident, boots: dict[Boot, list[Row]]) -> di
     """Return the incident's start time on each monotonic clock. There is one such clock for each node and boot."""
     heard = _recorded_start_times(incident)
     shared = {boot: _simultaneous_event_times(rows, heard.get(boot, 0)) for boot, rows in boots.items()}
-    zeros, times = dict[Boot, int](), dict[tuple[str | None, str], int]()
+    zeros = dict[Boot, int]()
+    times = dict[tuple[str | None, str], int]()
     for witness, began in heard.items():
         joined = {witness: began} if witness not in zeros else {}
         while joined:
@@ -342,7 +350,8 @@ def _simultaneous_event_times(rows: Sequence[Row], since: int) -> dict[tuple[str
 
     Events before `since` are ignored, because they can be weeks old and the clocks have drifted since then.
     """
-    found, connected = {}, True
+    found = {}
+    connected = True
     for each in rows:
         code = each["code"]
         # Skip the first `ring` event after the daemon connects to corosync, because that ring may have formed much earlier.

@@ -46,7 +46,9 @@ UNHEARD_MS = 10_000
 """If corosync has not delivered this node's claim after this time, the node acts alone."""
 SETTLE_MS = 2000
 """The pause after a node has joined, in which the nodes exchange what they have sent."""
-BURST, BURST_MS, GAP_MS = 3, 3_600_000, 900_000
+BURST = 3
+BURST_MS = 3_600_000
+GAP_MS = 900_000
 """After BURST notifications of a topic within BURST_MS, the next ones are GAP_MS apart. Each has all new subjects."""
 FORGET_MS = {NO_QUORUM: 0, OVER: ENDED_MS, PROBLEM_OVER: ENDED_MS}
 FORGET_OTHERS_MS = 60_000
@@ -119,7 +121,10 @@ class Slot:
         return limited or now < self.retry_at
 
     def reset_attempts(self) -> None:
-        self.salt, self.failures, self.own_failures, self.retry_at = "", 0, 0, 0
+        self.salt = ""
+        self.failures = 0
+        self.own_failures = 0
+        self.retry_at = 0
 
 
 class Outbox:
@@ -129,7 +134,10 @@ class Outbox:
     """
 
     def __init__(self, me: int, cluster: str, seed: str, kept: Kept) -> None:
-        self._me, self._cluster, self._seed, self._kept = me, cluster, seed, dict(kept.told)
+        self._me = me
+        self._cluster = cluster
+        self._seed = seed
+        self._kept = dict(kept.told)
         self._slots: dict[tuple[str, str], Slot] = {}
         self._due: Due = {}
         self._explained: Explained = {}
@@ -242,7 +250,10 @@ class Outbox:
     def _on_claim(self, slot: Slot, node: int, claim: Claim, now: int) -> Iterator[Notice | Job]:
         if slot.holder is not None:
             return
-        slot.holder, slot.until, slot.salt, slot.asked = node, now + CLAIM_MS, claim.salt, None
+        slot.holder = node
+        slot.until = now + CLAIM_MS
+        slot.salt = claim.salt
+        slot.asked = None
         if node != self._me:
             return
         if subjects := self._subjects_to_send(slot, claim, now):
@@ -286,7 +297,8 @@ class Outbox:
         self._quiet_until = now + SETTLE_MS if joined else self._quiet_until
         for (channel, topic), slot in self._slots.items():
             if slot.holder == self._me:
-                yield from [Claim(channel, topic, slot.salt)] * bool(joined)
+                if joined:
+                    yield (Claim(channel, topic, slot.salt))
             elif slot.holder not in members:
                 slot.holder = None
             current = slot.told if topic == PROBLEM_OVER else (slot.told - slot.lapsed) & self._due.get(topic, {}).keys()

@@ -40,7 +40,8 @@ LOCK_RETRY_S = 0.02
 VERSION = re.compile("0|[1-9][0-9]{0,19}", re.ASCII)
 UNREADABLE = "unreadable"
 """The suffix for a saved corosync.conf that cannot be parsed. Other saved copies have their version number as suffix."""
-EDITED, UNDONE = "edited", "undone"
+EDITED = "edited"
+UNDONE = "undone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +126,8 @@ class Versions:
 
     def read_rollbacks(self) -> list[Undone]:
         """Return the rollback records of the saved versions, oldest first. Skips damaged records. Raises ConfigError."""
-        target, found = self._real_path(), []
+        target = self._real_path()
+        found = []
         for version in _list_saved_versions(target):
             with contextlib.suppress(ConfigError, ValueError):
                 found.append(_UNDONE.decode(_read_with_mtime(_saved_copy_path(target, f"{version}.{UNDONE}"))[0]))
@@ -189,7 +191,8 @@ class Versions:
             name = UNREADABLE if parsed is None else str(parsed.version)
             if parsed is not None and edited is not None and parsed.version <= edited:
                 name = f"{edited}.{EDITED}"  # avoid a name clash with the saved copy of an unedited version
-            kept, self.in_force = _back_up_and_replace(target, current, name, text), text
+            kept = _back_up_and_replace(target, current, name, text)
+            self.in_force = text
         told = {
             "version": str(config.version),
             "kept": kept,
@@ -273,7 +276,8 @@ def _back_up_and_replace(target: Path, current: bytes | None, version: str, text
     if current is None:
         _write_atomically(target, target, text, files.Owner(FILE_MODE))
         return ""
-    look, kept = target.stat(), _saved_copy_path(target, version)
+    look = target.stat()
+    kept = _saved_copy_path(target, version)
     _saved_copy_path(target, f"{version}.{UNDONE}").unlink(missing_ok=True)  # a stale record from an earlier cluster
     _write_atomically(target, kept, current, files.owner_of(look, keep_time=True))
     _write_atomically(target, target, text, files.owner_of(look))

@@ -24,8 +24,10 @@ NUMBERS = {
 EVERYWHERE = {"pidfd_open": 434, "pidfd_getfd": 438}
 """The system calls with the same number on all architectures but Alpha and MIPS."""
 REFUSED = (errno.ENOSYS, errno.EPERM)
-MFD_CLOEXEC, F_GET_SEALS = 1, 1034
-FIRST_S, MOST_S = 0.002, 0.05
+MFD_CLOEXEC = 1
+F_GET_SEALS = 1034
+FIRST_S = 0.002
+MOST_S = 0.05
 """Without a pidfd, a process is polled. The pause doubles from FIRST_S to MOST_S, because most programs end soon."""
 
 
@@ -33,7 +35,8 @@ def system_call(name: str, *arguments: object) -> int:
     """Make a system call that Python may not offer, and return its result. Raises OSError."""
     import ctypes
 
-    libc, numbers = ctypes.CDLL(None, use_errno=True), EVERYWHERE | NUMBERS.get(os.uname().machine, {})
+    libc = ctypes.CDLL(None, use_errno=True)
+    numbers = EVERYWHERE | NUMBERS.get(os.uname().machine, {})
     if hasattr(libc, name):
         result: int = getattr(libc, name)(*arguments)
     elif name in numbers:
@@ -66,9 +69,11 @@ class Process:
         self._loop: AbstractEventLoop | None = None
         self._timer: TimerHandle | None = None
         try:
-            self._descriptor, self._polled = os.pidfd_open(pid), False
+            self._descriptor = os.pidfd_open(pid)
+            self._polled = False
         except (AttributeError, OSError):
-            self._descriptor, self._polled = os.open(f"/proc/{pid}/stat", os.O_RDONLY), True
+            self._descriptor = os.open(f"/proc/{pid}/stat", os.O_RDONLY)
+            self._polled = True
 
     def __enter__(self) -> "Process":
         return self
@@ -112,7 +117,8 @@ class Process:
             waiting = select.poll()
             waiting.register(self._descriptor, select.POLLIN)
             return bool(waiting.poll(1000 * limit_s))
-        end, pause_s = time.monotonic() + limit_s, FIRST_S
+        end = time.monotonic() + limit_s
+        pause_s = FIRST_S
         while not self._has_exited():
             if (left_s := end - time.monotonic()) <= 0:
                 return False
@@ -125,7 +131,9 @@ class Process:
             fields = os.pread(self._descriptor, 4096, 0).rpartition(b")")[2].split()
         except OSError as error:
             return error.errno == errno.ESRCH  # any other error, such as a lack of memory, proves nothing
-        state, threads = fields[0], int(fields[17])  # fields 3 and 20 of proc(5)
+        # fields 3 and 20 of proc(5)
+        state = fields[0]
+        threads = int(fields[17])
         return state in (b"Z", b"X") and threads <= 1  # a process is shown as a zombie once its first thread has exited
 
     def call_on_exit(self, loop: "AbstractEventLoop", ended: "Callable[[], object]") -> None:

@@ -14,7 +14,8 @@ from corolistener.coroconf.facts import NodeFacts
 from corolistener.host.resolver import Found, parse_ip_address, resolve_ring_addresses
 from corolistener.ids import NodeId
 
-ARP_TABLE, ARP_COMPLETE = Path("/proc/net/arp"), 0x2
+ARP_TABLE = Path("/proc/net/arp")
+ARP_COMPLETE = 0x2
 ARP_S = 1.0
 DISCARD = 9
 """The UDP port of the discard service (RFC 863)."""
@@ -64,7 +65,8 @@ def find_own_node_id(nodes: Iterable[NodeFacts], own: Found | None = None) -> No
 
     Host names are resolved only if no literal IP address matches.
     """
-    here, listed = own_addresses() if own is None else own, tuple(nodes)
+    here = own_addresses() if own is None else own
+    listed = tuple(nodes)
     for node in listed:
         if here & {parse_ip_address(address) for address in node.addresses}:
             return node.nodeid

@@ -12,8 +12,10 @@ from xml.etree import ElementTree
 from corolistener.errors import ConfigError
 
 PROCESSES = Path("/proc")
-PACEMAKER, DAEMON = Path("/var/lib/pacemaker/cib/cib.xml"), "pacemakerd"
-VMS, ADDRESSES = ("VirtualDomain", "Xen"), ("IPaddr2", "IPaddr")
+PACEMAKER = Path("/var/lib/pacemaker/cib/cib.xml")
+DAEMON = "pacemakerd"
+VMS = ("VirtualDomain", "Xen")
+ADDRESSES = ("IPaddr2", "IPaddr")
 """Pacemaker's resource agents for VMs and for IP addresses."""
 IP = "instance_attributes/nvpair[@name='ip']"
 PROXMOX = Path("/etc/pve/ha/resources.cfg")

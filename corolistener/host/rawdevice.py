@@ -68,8 +68,10 @@ class Image:
     """
 
     def __init__(self, memory: mmap.mmap, size: int, inode: int) -> None:
-        self._memory, self.size = memory, size
-        self.file, self.inode = inode != NO_FILE, max(inode, 0)
+        self._memory = memory
+        self.size = size
+        self.file = inode != NO_FILE
+        self.inode = max(inode, 0)
 
     def __getitem__(self, index: int) -> bytes:
         return self._memory[index * CELL : (index + 1) * CELL]
@@ -104,7 +106,11 @@ class RawDevice:
     """
 
     def __init__(self, path: str, access: Access, limit_s: float | None, lock: str = "", first: int = 0) -> None:
-        self.path, self.access, self.limit_s, self._lock, self._first = path, access, limit_s, lock, first
+        self.path = path
+        self.access = access
+        self.limit_s = limit_s
+        self._lock = lock
+        self._first = first
         self._worker: _Worker | None = None
         self._left: list[subprocess.Popen[bytes]] = []
 

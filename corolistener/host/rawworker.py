@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 CELL = 4096
 ACCESS = {"read": os.O_RDONLY, "write": os.O_RDWR | os.O_DSYNC, "exclusive": os.O_RDWR | os.O_DSYNC | os.O_EXCL}
 ACCESS["shared"] = ACCESS["write"]
-PROGRESS, PROGRESS_S = b".", 0.02
-"""Sent when a call has returned, but at most once in this time. So the caller can limit each call, not their sum."""
+PROGRESS = b"."
+PROGRESS_S = 0.02
+"""PROGRESS is sent when a call has returned, but at most once in this time. So the caller can limit each call."""
 NO_FILE = -1
 MISSING = "No such file or directory: check the path and the mount; `corolistener disk format DEVICE` replaces a deleted file"
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"
@@ -73,7 +74,8 @@ class Opened:
         self.file = open(descriptor, "rb", buffering=0)  # noqa: SIM115
         if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
             os.posix_fadvise(self.file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        self.look, self.cells = os.fstat(self.file.fileno()), self.file.seek(0, os.SEEK_END) // CELL
+        self.look = os.fstat(self.file.fileno())
+        self.cells = self.file.seek(0, os.SEEK_END) // CELL
         self.inode = NO_FILE
         if stat.S_ISREG(self.look.st_mode):
             self.inode = self.look.st_ino if numbered else 0
@@ -87,8 +89,12 @@ class Worker:
     """Carries out requests. `start` is the cell of the device at which `memory` begins."""
 
     def __init__(self, path: str, access: str, memory: memoryview, start: int) -> None:
-        self._path, self._access, self._memory, self._start = path, access, memory, start
-        self._spare, self._told_at = mmap.mmap(-1, CELL), 0.0
+        self._path = path
+        self._access = access
+        self._memory = memory
+        self._start = start
+        self._spare = mmap.mmap(-1, CELL)
+        self._told_at = 0.0
         self._opened: Opened | None = None
 
     def handle_request(self, request: bytes) -> str:
@@ -123,7 +129,8 @@ class Worker:
 
     def _read_or_write_cells(self, opened: Opened, writes: bool, first: int, count: int) -> None:
         device = opened.file.fileno()
-        cells, offset = self._memory[first * CELL : (first + count) * CELL], (self._start + first) * CELL
+        cells = self._memory[first * CELL : (first + count) * CELL]
+        offset = (self._start + first) * CELL
         if writes and opened.has_cells(self._start + first + count):  # a write behind its end would extend a file
             os.pwritev(device, [cells], offset)
             self._send_progress_if_due()

@@ -34,10 +34,8 @@ def resolve_ring_addresses(addresses: Iterable[str], within_s: float = LOOK_UP_S
     names = [text for text, literal in found.items() if text and not literal]  # an empty name would resolve to this machine
     if names:
         end = time.monotonic() + within_s
-        corosync, asked = (
-            start_thread(read_corosync_name_cache),
-            {name: start_thread(partial(_resolve_and_cache, name)) for name in names},
-        )
+        corosync = start_thread(read_corosync_name_cache)
+        asked = {name: start_thread(partial(_resolve_and_cache, name)) for name in names}
         said = _result_by_deadline(end, corosync) or {}
         found |= {name: said.get(name) or _result_by_deadline(end, asked[name]) or _known.get(name, Found()) for name in names}
     return found

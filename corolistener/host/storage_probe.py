@@ -45,7 +45,8 @@ UNITS = "/etc/systemd/system/*.*/*mount"
 NOT_MOUNTED = " is not mounted"
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
-NO_SERVER, CONNECT_S = "no monitor answers", 5.0
+NO_SERVER = "no monitor answers"
+CONNECT_S = 5.0
 NO_DEVICE = "there is no such device"
 BACKING = "backing"
 MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)++)-((?:[^-/]|--)+)")
@@ -116,8 +117,10 @@ def is_in_fstab(point: str) -> bool:
 def _any_server_accepts(servers: list[str]) -> bool:
     """Return whether one of these servers, each "HOST PORT", accepts a connection. Raises OSError if no name resolves."""
     with contextlib.ExitStack() as stack:
-        waiting, deadline = select.poll(), time.monotonic() + CONNECT_S
-        connections, unknown = dict[int, socket.socket](), list[OSError]()
+        waiting = select.poll()
+        deadline = time.monotonic() + CONNECT_S
+        connections = dict[int, socket.socket]()
+        unknown = list[OSError]()
         for host, _, port in (each.rpartition(" ") for each in servers):
             try:
                 family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
@@ -141,7 +144,8 @@ class Probe:
     """Tests a storage. `mounted_at`: its mount point when it last worked. `answered` is called after each request."""
 
     def __init__(self, mounted_at: str = "", answered: Callable[[], object] = lambda: None) -> None:
-        self.mounted_at, self._answered = mounted_at, answered
+        self.mounted_at = mounted_at
+        self._answered = answered
         self.free = 1.0
 
     def _call_and_report_progress(self, request: Callable[[str], T], path: str) -> T:
@@ -164,7 +168,7 @@ class Probe:
         except Failed as error:
             return str(error)
         except OSError as error:
-            return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
+            return (f"{error.filename}: " if error.filename not in (None, path) else "") + (error.strerror or str(error))
         return ""
 
     def _probe_backing_volumes(self, volumes: list[str]) -> None:

@@ -16,7 +16,8 @@ from corolistener.host import storage_probe
 from corolistener.host.local_node import DISCARD, devices_with_address, own_addresses
 from corolistener.host.resolver import resolve_ring_addresses
 
-CLASSES, POOLS = Path("/sys/class"), Path("/etc/libvirt/storage")
+CLASSES = Path("/sys/class")
+POOLS = Path("/etc/libvirt/storage")
 ELSEWHERE = ("203.0.113.255", "2001:db8:ffff::1")
 """Addresses that are reserved for documentation, so the kernel looks up the default route for them."""
 ON_DEVICES = ("gfs2", "ocfs2")
@@ -77,7 +78,8 @@ def _pool_servers(name: str) -> list[str] | None:
         pool = ElementTree.parse(POOLS / f"{name}.xml")
     except (OSError, ValueError, ElementTree.ParseError):
         return None
-    hosts, path = [each.get("name", "") for each in pool.iterfind("source/host")], pool.findtext("target/path", "")
+    hosts = [each.get("name", "") for each in pool.iterfind("source/host")]
+    path = pool.findtext("target/path", "")
     return hosts or (_storage_servers(path) if path.startswith("/") else None)
 
 

@@ -83,7 +83,9 @@ def untrusted_program_errors(programs: Iterable[str]) -> list[ConfigError]:
 
 def _why_path_untrusted(path: str) -> str | None:
     """Check every component of a path, and of the targets of its links, in the order in which the kernel follows them."""
-    left, place, links = deque(path.split("/")), "/", 0
+    left = deque(path.split("/"))
+    place = "/"
+    links = 0
     around = os.lstat(place)
     if why := _why_component_untrusted(place, around, around):
         return why
@@ -109,7 +111,8 @@ def _why_path_untrusted(path: str) -> str | None:
                 place = "/"
                 around = os.lstat(place)
         else:
-            place, around = entry, look
+            place = entry
+            around = look
     return None
 
 

@@ -22,7 +22,8 @@ def save_for_restore(path: Path) -> Callable[[], None]:
         before = None
     except OSError as error:
         raise EffectError("read", files.describe_error(error, path)) from None
-    copies, missing = _files_with_name_prefix(path), [each for each in path.parents if not each.exists()]
+    copies = _files_with_name_prefix(path)
+    missing = [each for each in path.parents if not each.exists()]
 
     def restore() -> None:
         try:

@@ -10,7 +10,9 @@ from pathlib import Path
 
 SOFTWARE = ("software watchdog", "softdog", "soft watchdog")
 WATCHDOGS = Path("/sys/class/watchdog")
-CPUINFO, XEN, DMI = Path("/proc/cpuinfo"), Path("/proc/xen/capabilities"), Path("/sys/class/dmi/id")
+CPUINFO = Path("/proc/cpuinfo")
+XEN = Path("/proc/xen/capabilities")
+DMI = Path("/sys/class/dmi/id")
 VENDORS = (
     "qemu",
     "kvm",

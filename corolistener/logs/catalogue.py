@@ -8,7 +8,10 @@ import logging
 from logging import DEBUG
 from typing import NamedTuple
 
-INFO, WARNING, ERROR, CRITICAL = logging.INFO, logging.WARNING, logging.ERROR, logging.CRITICAL
+INFO = logging.INFO
+WARNING = logging.WARNING
+ERROR = logging.ERROR
+CRITICAL = logging.CRITICAL
 
 
 class Entry(NamedTuple):

@@ -13,7 +13,8 @@ from pathlib import Path
 from corolistener.errors import ConfigError
 from corolistener.host import files
 
-TOKEN_LEAST, TOKEN_MOST = 24, 256
+TOKEN_LEAST = 24
+TOKEN_MOST = 256
 TOKEN = re.compile(rb"[!-~]{%d,%d}" % (TOKEN_LEAST, TOKEN_MOST))
 HOST = re.compile(r"(?:\[([0-9a-f:.]+)\]|([a-z0-9_.-]+?)\.?)(?::[0-9]{1,5})?")
 

@@ -91,12 +91,16 @@ class NodeRow(NamedTuple):
 
 def node_rows(status: Diagnosed, snapshot: Snapshot) -> list[NodeRow]:
     """Return the rows of all nodes. A node has the tone of its most urgent problem."""
-    names, found = vm_text.node_names(status["nodes"]), []
+    names = vm_text.node_names(status["nodes"])
+    found = []
     for node in cluster_and_node_facts(status, list(snapshot.carriers.values()))[1]:
-        level, carrier, used = node_problem_level(status["problems"], node["id"]), node["carrier"], None
+        level = node_problem_level(status["problems"], node["id"])
+        carrier = node["carrier"]
+        used = None
         if carrier and node["member"] and (memory := carrier["memory_mib"]):
             used = max(0, 100 - 100 * (carrier["free_mib"] or 0) // memory)
-        state, master = node_text.describe_state(node, status, level), node["id"] == status["master"]
+        state = node_text.describe_state(node, status, level)
+        master = node["id"] == status["master"]
         (argument,) = shlex.split(commands.node_argument(node["id"], names))
         found.append(NodeRow(node["id"], names[node["id"]], state, LEVELS[level], master, used, node, argument))
     return found

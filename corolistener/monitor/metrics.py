@@ -26,7 +26,8 @@ from corolistener.history.overview import is_waiting_to_run
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
 from corolistener.text import health_text, hold_text, mirror_text, render, vm_text
 
-PREFIX, MIB = "corolistener_", 1 << 20
+PREFIX = "corolistener_"
+MIB = 1 << 20
 GAUGES = {
     # this node
     "up": ("node", "Whether the daemon answers. If not, this is the only metric."),
@@ -93,7 +94,9 @@ BOUNDS_S = (0.5, 1, 2, 3, 5, 7.5, 10, 15, 30, 60, 120, 300, 900, 3600)
 STATES = ("running", "starting", "suspended", "in-doubt", "held", "lost", "down", "off")
 REASONS = (*render.NOT_STARTED, "boot-wait", "starting", "suspended", "in-doubt", "down")
 BEATS = {"moves": True, "runs-vms": True, "released": True, "still": False, "no-path": False, "unreadable": False}
-EARLIER, SPREAD_S, RETRY_S = 20, 0.25, 60.0
+EARLIER = 20
+SPREAD_S = 0.25
+RETRY_S = 60.0
 """How many incidents from before its start the process reads. Seconds for each node over which the nodes spread their reading
 of a new incident, because each of them asks all others. The pause after a failure."""
 
@@ -105,7 +108,9 @@ class Histogram:
     """`counts` has the observations in each bucket, and then those above the last bound."""
 
     def __init__(self, bounds_s: Sequence[float] = BOUNDS_S, counts: Sequence[int] = (), sum_s: float = 0) -> None:
-        self._bounds_s, self._counts, self._sum_s = bounds_s, list(counts or [0] * (len(bounds_s) + 1)), sum_s
+        self._bounds_s = bounds_s
+        self._counts = list(counts or [0] * (len(bounds_s) + 1))
+        self._sum_s = sum_s
 
     def observe(self, durations_ms: Iterable[int]) -> "Histogram":
         for ms in durations_ms:
@@ -124,9 +129,11 @@ class Metrics(Collector):
     """Answers scrapes. While `run` runs, it also adds the downtimes of each incident that ends."""
 
     def __init__(self, watcher: Watcher) -> None:
-        self._watcher, self._registry = watcher, CollectorRegistry(auto_describe=False)
+        self._watcher = watcher
+        self._registry = CollectorRegistry(auto_describe=False)
         self._registry.register(self)
-        self._manager, self._vms = Histogram(), Histogram()
+        self._manager = Histogram()
+        self._vms = Histogram()
         self._counted: set[str] | None = None
         """The incidents that need not be read any more. None until the incidents are known."""
         self._ready = False
@@ -143,7 +150,8 @@ class Metrics(Collector):
         if status is None:
             yield from _build_gauges("", [("up", [""], False)])
             return
-        cluster, names = status["cluster"], _unique_node_labels(snapshot, status)
+        cluster = status["cluster"]
+        names = _unique_node_labels(snapshot, status)
         me = vm_text.node_name(names, status["node"]["id"])
         if not snapshot.reachable:
             yield from _build_gauges(cluster, [("up", [me], False)])
@@ -178,7 +186,8 @@ class Metrics(Collector):
 
     async def count_new_incidents(self) -> bool:
         """Count the incidents of the snapshot that are not counted yet. Return False if a report could not be read."""
-        snapshot, complete = self._watcher.snapshot, True
+        snapshot = self._watcher.snapshot
+        complete = True
         ended = [each["id"] for each in _ended_takeovers(snapshot)]
         if self._counted is None:
             self._counted = set(ended[:-EARLIER])
@@ -282,7 +291,8 @@ def _cluster_samples(status: Status) -> Iterator[Sample]:
 
 
 def _node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
-    health, unproven = status["health"], {each["node"] for each in status["owed"] if each["proof"] is None}
+    health = status["health"]
+    unproven = {each["node"] for each in status["owed"] if each["proof"] is None}
     unproven.difference_update(hold_text.held_nodes(status))
     failures = {
         "node_ring_links_down": Counter(node for each in health["links"] for node in (each["node"], each["other"])),
@@ -303,7 +313,8 @@ def _node_samples(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
 
 def _database_samples(status: Status, names: dict[int, str]) -> Iterator[Sample]:
     for each in status["database"]["replicas"] if status["database"] is not None else ():
-        label, state = [vm_text.node_name(names, each["node"])], each["state"]
+        label = [vm_text.node_name(names, each["node"])]
+        state = each["state"]
         yield "database_primary", label, state == "primary"
         yield "database_replica_healthy", label, None if state == "unknown" else state in ("primary", "streaming")
         yield "database_replica_lag_bytes", label, each["lag_bytes"]

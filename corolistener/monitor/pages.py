@@ -53,7 +53,10 @@ class View:
     """What one request sees. Each coroutine returns the data of the template that has its name."""
 
     def __init__(self, snapshot: Snapshot, status: Status, fleet: cluster.Fleet, questions: Questions, query: Query) -> None:
-        self.snapshot, self.fleet, self._questions, self._query = snapshot, fleet, questions, query
+        self.snapshot = snapshot
+        self.fleet = fleet
+        self._questions = questions
+        self._query = query
         self.status = snapshot.diagnose(status)
         self.names = vm_text.node_names(status["nodes"])
         self.nodes = cluster.node_rows(self.status, snapshot)
@@ -67,10 +70,8 @@ class View:
 
     async def _fetch_report(self, incident: Incident, wait_s: float = WAIT_S) -> Answer:
         # A lost node's own events arrive when it is back, and that changes the epoch.
-        basis, keep_s = (
-            (incident, self.status["epoch"], incident.get("left_behind") and self.snapshot.revision),
-            ONGOING_S if incident["ms"] is None else 5 * KEEP_S,
-        )
+        basis = (incident, self.status["epoch"], incident.get("left_behind") and self.snapshot.revision)
+        keep_s = ONGOING_S if incident["ms"] is None else 5 * KEEP_S
         answer = await self._ask_daemon("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
         outdated = answer.value and (answer.value["ms"], answer.value["failures"]) != (incident["ms"], incident["failures"])
         return Answer() if outdated else answer  # the chart must not contradict its headline
@@ -80,7 +81,8 @@ class View:
         return await self._ask_daemon("events", {"plain": plain, **about}, basis, EVENTS_S, wait_s)
 
     def _paginate(self, rows: list[Any]) -> Data:
-        last, asked = max(1, -(-len(rows) // ROWS)), self.query_parameter("page")[:9]
+        last = max(1, -(-len(rows) // ROWS))
+        asked = self.query_parameter("page")[:9]
         page = min(max(int(asked), 1), last) if asked.isdecimal() else 1
         others = [(name, each) for name, some in self._query.items() for each in some if name != "page"]
         links = [f"?{urlencode([*others, ('page', each)])}" if 1 <= each <= last else "" for each in (page - 1, page + 1)]
@@ -116,7 +118,8 @@ class View:
         }
 
     async def vms(self) -> Data:
-        part, state = self.query_parameter("name").strip().casefold(), self.query_parameter("state")
+        part = self.query_parameter("name").strip().casefold()
+        state = self.query_parameter("state")
         rows = self.fleet.troubled if state == "troubled" else [row for row in self.fleet.rows if state in ("", row.state)]
         return {"paged": self._paginate([row for row in rows if part in row.line.name.casefold()])}
 
@@ -166,7 +169,8 @@ class View:
     async def plan(self) -> Data:
         lose = sorted({self._require_node_row(each).id for each in self._query.get("lose", ())})
         plan = await self._ask_daemon("plan", {"lose": lose}, self.snapshot.revision) if lose else Answer()
-        answer, gains = plan.value or {}, dict[int, int]()
+        answer = plan.value or {}
+        gains = dict[int, int]()
         for each in answer.get("placements", ()):
             gains[each["to"]] = gains.get(each["to"], 0) + 1
         rows = [*answer.get("owed", ()), *answer.get("frozen", ()), *answer.get("placements", ())]
@@ -213,7 +217,9 @@ class Pages:
     """Renders pages. `edition` identifies the static files. `in_cockpit` adds the buttons that cockpit/commands.js runs."""
 
     def __init__(self, watcher: Watcher, questions: Questions, edition: str, in_cockpit: bool) -> None:
-        self._watcher, self._questions, self._fleet = watcher, questions, cluster.Fleet(watcher.snapshot)
+        self._watcher = watcher
+        self._questions = questions
+        self._fleet = cluster.Fleet(watcher.snapshot)
         self._templates = jinja2.Environment(
             loader=jinja2.FileSystemLoader(Path(__file__).with_name("templates")),
             autoescape=True,

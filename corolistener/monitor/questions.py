@@ -12,8 +12,11 @@ from corolistener.monitor.snapshot import SLOW_S
 
 SLOW = ("incident", "decision")
 """These verbs have a queue of their own."""
-PAUSE_S, RETRY_S = 0.1, 5.0
-WAITING_MOST, KEPT_MOST, BYTES_MOST = 32, 128, 1 << 20
+PAUSE_S = 0.1
+RETRY_S = 5.0
+WAITING_MOST = 32
+KEPT_MOST = 128
+BYTES_MOST = 1 << 20
 
 
 class Answer(NamedTuple):
@@ -62,11 +65,14 @@ class Questions:
             async with await aio.connect(self._run_dir, SLOW_S, "web") as daemon:
                 kept.answer = Answer(await daemon.request(verb, args))
         except (ClientError, RequestRefused) as error:
-            kept.answer, keep_s = Answer(error=error.why), RETRY_S
+            kept.answer = Answer(error=error.why)
+            keep_s = RETRY_S
         finally:
             asyncio.get_running_loop().call_later(PAUSE_S, turn.release)
             kept.task = None
-        kept.basis, kept.until, kept.size = basis, time.monotonic() + keep_s, len(json.dumps(kept.answer))
+        kept.basis = basis
+        kept.until = time.monotonic() + keep_s
+        kept.size = len(json.dumps(kept.answer))
         self._evict_old_answers(kept)
 
     def _evict_old_answers(self, spared: _Kept | None = None) -> None:

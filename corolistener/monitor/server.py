@@ -22,12 +22,15 @@ from corolistener.monitor.pages import PAGES, Missing, Pages
 from corolistener.monitor.questions import Questions
 from corolistener.monitor.snapshot import Watcher
 
-CLIENTS_MOST, CLIENTS_EACH = 128, 32
+CLIENTS_MOST = 128
+CLIENTS_EACH = 32
 """The number of connections: in total, and from one address. Loopback may have all, because tunnels and proxies end there."""
 LOOPBACK = "127.0.0.1"
 """Both ends of a Unix socket count as this address."""
 HEAD_MOST = 16 * 1024
-SILENCE_S, REUSE_S, LIFE_S = 10.0, 60.0, 90.0
+SILENCE_S = 10.0
+REUSE_S = 60.0
+LIFE_S = 90.0
 """A client must send a request within SILENCE_S. It is asked to reconnect after REUSE_S, and is disconnected after LIFE_S."""
 HEADERS = {
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
@@ -73,7 +76,8 @@ class Route(web.RequestHandler):
     """The base of all routes: it checks the Host header and the token. A route defines `get`."""
 
     def initialize(self, access: Access, watcher: Watcher) -> None:
-        self.access, self.watcher = access, watcher
+        self.access = access
+        self.watcher = watcher
 
     def set_default_headers(self) -> None:
         for name, value in HEADERS.items():

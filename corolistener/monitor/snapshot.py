@@ -28,12 +28,15 @@ from corolistener.errors import RequestRefused
 from corolistener.host.threads import run_in_thread
 from corolistener.text import tolerance, unprotected_text, vm_text
 
-POLL_S, STALE_S = 1.0, 4.0
+POLL_S = 1.0
+STALE_S = 4.0
 RENEW_S = 120.0
 """The VMs are fetched after this time even if no change was noticed."""
 REST = 3
 """After a fetch, a part's pause is longer by this many times the duration of the fetch, up to STALE_S."""
-PAGE, NAMES_MOST, EVENTS = 250, 100, 30
+PAGE = 250
+NAMES_MOST = 100
+EVENTS = 30
 FORECAST_S = 0.02
 """After a change of a few VMs, the forecast of losses may be older by this time for each VM, because it reads all VMs."""
 SLOW_S = 30.0
@@ -125,7 +128,8 @@ class Watcher:
         self._keeps_events = keeps_events
         self._down_since = 0.0
         self.snapshot = Snapshot()
-        self._run_dir, self._name = run_dir, name
+        self._run_dir = run_dir
+        self._name = name
         self._answered = asyncio.Event()
         self._seen: dict[str, object] = {}
         """For each part: what its last fetch was based on."""
@@ -187,11 +191,13 @@ class Watcher:
 
     def _record_basis(self, part: str, basis: object) -> bool:
         """Remember what a part is based on now, and return whether that has changed."""
-        before, self._seen[part] = self._seen.get(part), basis
+        before = self._seen.get(part)
+        self._seen[part] = basis
         return basis != before
 
     async def _refresh_status(self, daemon: aio.Client) -> None:
-        status, info = await daemon.status(), await daemon.request("info", {})
+        status = await daemon.status()
+        info = await daemon.request("info", {})
         try:
             statistics = await daemon.request("statistics", {})
         except RequestRefused:
@@ -226,7 +232,8 @@ class Watcher:
     async def _fetch_vm_list(self, daemon: aio.Client, names: set[str] | None) -> None:
         # The daemon ignores `revision`. It keeps a cached answer from before the change from being returned.
         asked: dict[str, object] = {"most": PAGE, "revision": self._revision}
-        vms, before = dict[str, Vm](), self.snapshot.vms
+        vms = dict[str, Vm]()
+        before = self.snapshot.vms
         if names is not None:
             asked["names"] = sorted(names)
             vms = {name: vm for name, vm in before.items() if name not in names}

@@ -9,8 +9,11 @@ from typing import NamedTuple
 from corolistener.answers.history import Downtime, Milestone, Outage, Report
 from corolistener.text import incident_text, render, vm_text
 
-LANES_MOST, NODES_MOST, TICKS_MOST = 10, 4, 6
-LEFT, RIGHT = 5.0, 93.0
+LANES_MOST = 10
+NODES_MOST = 4
+TICKS_MOST = 6
+LEFT = 5.0
+RIGHT = 93.0
 """The positions of the beginning and the end of the incident."""
 NEAR = 4.5
 """Milestones that are closer than this share a number."""

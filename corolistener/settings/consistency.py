@@ -10,10 +10,12 @@ class ConsistentReading(FileReading):
 
     def check_consistency(self) -> None:
         """Reject values that are valid individually but contradict each other."""
-        service, fencing = self.given["service"], self.given["fencing"]
+        service = self.given["service"]
+        fencing = self.given["fencing"]
         if "hook" in service and "unit" in service and service["unit"].value != NO_SERVICE:
             self.add_error(service["unit"].line, "service.unit: expected either hook or unit, found both")
-        restart, timeout = self.build_table("fencing").restart_ms, self.build_table("fencing").watchdog_timeout_ms
+        restart = self.build_table("fencing").restart_ms
+        timeout = self.build_table("fencing").watchdog_timeout_ms
         if restart >= timeout:
             line = max(fencing[key].line for key in ("restart_ms", "watchdog_timeout_ms") if key in fencing)
             why = f"restart_ms {restart} must be less than watchdog_timeout_ms {timeout}"
@@ -43,7 +45,8 @@ class ConsistentReading(FileReading):
 
     def check_disk(self) -> None:
         """Reject a `stale_ms` that a healthy node could exceed between two of its beats."""
-        given, disk = self.given["disk"], self.build_table("disk")
+        given = self.given["disk"]
+        disk = self.build_table("disk")
         if given and disk.stale_ms < 3 * disk.beat_ms:
             why = f"disk.stale_ms {disk.stale_ms} must be at least 3 * beat_ms {disk.beat_ms}"
             self.add_error(max(each.line for each in given.values()), f"{why}: else one late beat looks like a lost disk")

@@ -40,7 +40,8 @@ class FileReading(Reading):
 
     def read_shared(self, offered: bytes | None) -> Inherited:
         """Add the shared settings. A user who may not read them gets only the node's own file, which has the paths."""
-        path, text = str(shared_settings_path(Path(self.path))), offered or b""
+        path = str(shared_settings_path(Path(self.path)))
+        text = offered or b""
         try:
             text = shared.read_installed(path) if offered is None and not self.problems else text
         except ConfigError as error:

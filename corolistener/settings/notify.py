@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 from corolistener.settings import types as kinds
 from corolistener.settings.types import LIVE, Kind
 
-RECIPIENTS_MOST, TEXT_MOST = 20, 2000
+RECIPIENTS_MOST = 20
+TEXT_MOST = 2000
 MAILBOX = re.compile(
     r"[A-Za-z0-9!#$%&'*+/=^_`{|}~-]+(?:\.[A-Za-z0-9!#$%&'*+/=^_`{|}~-]+)*(?:@[A-Za-z0-9-]+(?:\.[A-Za-z0-9-]+)*)?"
 )

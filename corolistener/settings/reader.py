@@ -71,7 +71,8 @@ class Reading:
     """Reads the file once, and keeps its values, errors and warnings."""
 
     def __init__(self, path: str, known: Known) -> None:
-        self.path, self.known = path, known
+        self.path = path
+        self.known = known
         self._lines: dict[tuple[str, ...], int] = {}
         self.exists = False
         self.present: set[str] = set()
@@ -112,7 +113,8 @@ class Reading:
 
         Returns the keys that were added, and the keys for which this file has another value.
         """
-        added, overridden = [], []
+        added = []
+        overridden = []
         for table, values in other.given.items():
             for key, given in values.items():
                 own = self.given[table].setdefault(key, given)

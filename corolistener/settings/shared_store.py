@@ -22,7 +22,8 @@ class SharedStore:
     """The files of the node with these settings. The methods raise OSError, or ConfigError for an untrusted file."""
 
     def __init__(self, settings: Settings) -> None:
-        self.path, self.directory = shared_settings_path(Path(settings.path or PATH)), Path(settings.paths.state, "settings")
+        self.path = shared_settings_path(Path(settings.path or PATH))
+        self.directory = Path(settings.paths.state, "settings")
 
     def read_installed(self) -> bytes:
         """Return the version in use; b"" if this node has no shared settings."""
@@ -59,7 +60,9 @@ class SharedStore:
         """Put a version into use. If the present file was edited by hand, or differs under the same number, it is kept at the
         returned path."""
         self.directory.mkdir(mode=0o700, exist_ok=True)
-        before, aside, new = self.read_installed(), None, shared.version_and_checksum(text)
+        before = self.read_installed()
+        aside = None
+        new = shared.version_and_checksum(text)
         if before not in (b"", text):
             old = shared.version_and_checksum(before).version
             copy = self.directory / f"{old}.toml"

@@ -22,7 +22,9 @@ DEVICE_MOST = 15
 
 AGENTS = "/usr/sbin"
 NETWORK_STORAGES = ("rbd", "iscsi")
-OFF, SQLITE, POSTGRESQL = "off", "sqlite:///", ("postgresql://", "postgresql+psycopg2://")
+OFF = "off"
+SQLITE = "sqlite:///"
+POSTGRESQL = ("postgresql://", "postgresql+psycopg2://")
 URI_FORM = re.compile(r"[a-z][a-z0-9+.-]*://\S*")
 JOINED = re.compile("[,; ]/")
 """Matches the place in a path where a second path seems to begin."""
@@ -215,7 +217,13 @@ def _validate_agent_options(value: object) -> tuple[tuple[str, str], ...]:
             raise ValueError
         if isinstance(given, str) and not given.isprintable():
             raise ValueError
-    return tuple((name, Unset(0) if given is False else "1" if given is True else str(given)) for name, given in value.items())
+    return tuple((name, _agent_option_value(given)) for name, given in value.items())
+
+
+def _agent_option_value(given: str | int) -> str:
+    if given is False:
+        return Unset(0)
+    return "1" if given is True else str(given)
 
 
 def _validate_proof_kinds(value: object) -> tuple[ProofKind, ...]:
@@ -339,7 +347,8 @@ def parse_max_lag(text: str) -> MaxLag:
     if text == "off":
         return MaxLag()
     found = re.fullmatch(r"([0-9]{1,15}) ?([A-Za-z]*)", text)
-    (times, sizes), unit = LAG_UNITS, found[2] if found else "?"
+    (times, sizes) = LAG_UNITS
+    unit = found[2] if found else "?"
     if found and unit in times and int(found[1]) * times[unit] <= 3_600_000:
         return MaxLag(ms=int(found[1]) * times[unit])
     if found and unit in sizes:

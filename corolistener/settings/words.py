@@ -54,7 +54,8 @@ def parse_duration(text: str, unit: str, bare: str | None = None) -> Fraction:
     `bare` is the unit of a number that has no unit; by default `unit`. With "", such a number is refused.
     """
     bare = unit if bare is None else bare
-    rest, total = " ".join(text.split()), Fraction()
+    rest = " ".join(text.split())
+    total = Fraction()
     terms = 0
     while len(rest) <= DURATION_MOST and (term := TERM.match(rest)):
         rest = rest[term.end() :]

@@ -39,7 +39,8 @@ def status_lines(status: Status, warnings: bool = True) -> Iterator[str]:
     """Yield one line about the database, one for each server, and the warnings. Yields nothing without a database."""
     if (database := status["database"]) is None:
         return
-    names, count = vm_text.node_names(status["nodes"]), database["synchronous"]
+    names = vm_text.node_names(status["nodes"])
+    count = database["synchronous"]
     mode = f"synchronous replication to {count} of its standbys" if count else "asynchronous replication"
     yield ("no primary is known; " if database["primary"] is None else "") + mode
     for each in database["replicas"]:

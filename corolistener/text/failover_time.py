@@ -5,7 +5,9 @@ from corolistener.answers.vms import Endurance
 
 def describe_restart_time(figures: Endurance, brief: bool = False) -> str:
     """Return when the VMs fail over. `brief` omits locks that cost no time."""
-    failover_ms, agents, lock_ms = figures["failover_ms"], figures["agents"], figures["lock_ms"]
+    failover_ms = figures["failover_ms"]
+    agents = figures["agents"]
+    lock_ms = figures["lock_ms"]
     proven = _describe_proof_time(failover_ms, agents)
     if lock_ms is None:
         return f"{proven}, but NFSv3 may keep its locks, and its VMs down, until it has booted again"

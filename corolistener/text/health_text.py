@@ -44,7 +44,7 @@ def describe_duties(status: Status | ClusterFacts, names: dict[int, str]) -> Ite
 
 def list_affected_vms(failure: FailedStorage | LostUplink) -> str:
     """Return the VMs that a failure affects."""
-    return ", ".join(failure["vms"]) + ", ..." * (failure["count"] > len(failure["vms"]))
+    return ", ".join(failure["vms"]) + (", ..." if failure["count"] > len(failure["vms"]) else "")
 
 
 def describe_failed_storage(failure: FailedStorage, names: dict[int, str]) -> str:

@@ -10,7 +10,7 @@ OWN = {
     "mixed": "none until all nodes are present with a release that has holds",  # only a daemon of 0.8.0 sends it
     "none": "none: the VMs here depend on this daemon",
 }
-"""The text for each state of this node's hold (core/hold/shown)."""
+"""The text for each state of this node's hold (core/hold/hold_status)."""
 RESETS = {
     "no-daemon": "no daemon worked, and the hold had ended or was off",
     "broken": "the daemon had found a bug, and had stopped making decisions",

@@ -21,11 +21,9 @@ NONE = "no incident is recorded"
 
 def describe_failure(failure: answers.Failure, names: dict[int, str]) -> str:
     """Return the description of a failure on a node that stayed a member."""
-    kind, what, (node, *others) = (
-        failure["kind"],
-        failure["what"],
-        (vm_text.node_name(names, each) for each in failure["nodes"]),
-    )
+    kind = failure["kind"]
+    what = failure["what"]
+    (node, *others) = (vm_text.node_name(names, each) for each in failure["nodes"])
     if kind == CRASHED:
         return f"crash of {what} on {node}"
     if kind == DUTY:
@@ -56,7 +54,8 @@ def summarize(frame: answers.Incident, names: dict[int, str]) -> str:
     if not left:
         return text
     shown = vm_text.join_words(left) if len(left) <= NAMED_MOST else f"{', '.join(left[:NAMED_MOST])} and more"
-    return f"{text} (with the unprotected VM{'s' * (len(left) > 1)} {shown})"
+    noun = "VMs" if len(left) > 1 else "VM"
+    return f"{text} (with the unprotected {noun} {shown})"
 
 
 def summarize_failures(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
@@ -69,7 +68,7 @@ def summarize_failures(failures: list[answers.Failure], names: dict[int, str], q
         POWER: f"power loss or crash of {name_crashed_nodes(power, names)}",
     }
     texts = list(dict.fromkeys(losses.get(each["kind"]) or describe_failure(each, names) for each in failures))
-    return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
+    return ", ".join(texts[:NAMED_MOST] + ([f"{len(texts) - NAMED_MOST} more"] if len(texts) > NAMED_MOST else []))
 
 
 def format_length(frame: answers.Incident) -> str:
@@ -138,7 +137,8 @@ def cost_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
                 f"the manager was down for {format_downtime(each)}, and then served on {vm_text.node_name(names, each['node'])}"
             )
     if (count := frame["lost_transactions"]) is not None:
-        yield f"the database lost {count or 'no'} transaction{'s' * (count != 1)}"
+        noun = "transaction" if count == 1 else "transactions"
+        yield f"the database lost {count or 'no'} {noun}"
 
 
 def _outage_lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
@@ -181,9 +181,12 @@ def _timeline_lines(steps: list[answers.TimelineEntry], names: dict[int, str]) -
     warning with each log code also shows the meaning of the code.
     """
     lines: list[tuple[answers.TimelineEntry, list[int], str]] = []
-    of_text, of_node, explained = dict[str, int](), dict[int, int](), set[str]()
+    of_text = dict[str, int]()
+    of_node = dict[int, int]()
+    explained = set[str]()
     for step in steps:
-        text, node = format_log_line(step, names), step["node"]
+        text = format_log_line(step, names)
+        node = step["node"]
         at = of_text.get(text, -1)
         if at <= of_node.get(node, -1) or step["ms"] > lines[at][0]["ms"] + SAME_MS:
             at = of_text[text] = len(lines)

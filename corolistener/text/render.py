@@ -7,7 +7,7 @@ from typing import Any
 from corolistener.answers.changes import Changed
 from corolistener.answers.losses import Tolerance
 from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
-from corolistener.core.model import closed
+from corolistener.core.model import ineligibility
 from corolistener.wire.control.arguments import replace_control_characters
 
 WHY = {
@@ -221,7 +221,7 @@ GAP_REMEDIES = {
     "hold-ends": "repair the daemon on NODES first",
     "mirror-behind": "`corolistener mirror list` shows the state of the other copy",
 }
-CLOSED = {str(code): text for code, text in closed.WORDS.items()}
+CLOSED = {str(code): text for code, text in ineligibility.WORDS.items()}
 """The text for each reason why a node does not accept VMs."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
@@ -361,7 +361,8 @@ class Progress:
     """Prints each progress report of a corosync.conf transaction as one line."""
 
     def __init__(self, names: Mapping[int, str]) -> None:
-        self._names, self._stored = names, 0
+        self._names = names
+        self._stored = 0
 
     def __call__(self, progress: dict[str, Any]) -> None:
         print(self.format_report(progress), flush=True)
@@ -423,7 +424,12 @@ def probation_notice(answer: Changed) -> str:
 def describe_rollback(told: RolledBack, names: Mapping[int, str]) -> str:
     """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
     nodes = ", ".join(names.get(node) or f"node {node}" for node in told["lost"])
-    lost = "the quorum was" if not nodes else f"{nodes} was" if len(told["lost"]) == 1 else f"{nodes} were"
+    if not nodes:
+        lost = "the quorum was"
+    elif len(told["lost"]) == 1:
+        lost = f"{nodes} was"
+    else:
+        lost = f"{nodes} were"
     done = (
         f"undone, back to version {told['to']}"
         if told["done"]

@@ -1,8 +1,12 @@
 """Describes the log entry of an operator's request."""
 
 from string import Formatter
+from typing import get_args
+
+from corolistener.core.protocol.requests import VmRequest
 
 WISHES = {
+    **{verb.name: verb.summary for kind in get_args(VmRequest) for verb in kind.verbs},
     "arm": "arm the cluster",
     "balance": "balance the VMs",
     "config-push": "replace corosync.conf",
@@ -32,16 +36,9 @@ WISHES = {
     "service-pause": "pause the repairs of the service",
     "service-pause off": "resume the repairs of the service",
     "settings-change": "change the settings",
-    "vm-cancel": "cancel the migration of {vm}",
     "vm-dismiss": "accept that {vm} stays down",
-    "vm-forget": "forget {vm}",
-    "vm-move": "migrate {vm}",
     "vm-move cold": "relocate {vm}",
-    "vm-restart": "restart {vm}",
     "vm-set": "change the rules of {vm}",
-    "vm-start": "start {vm}",
-    "vm-stop": "stop {vm}",
-    "vm-stop-cancel": "cancel the stop of {vm}",
     "votes": "change the votes",
 }
 """What a request asks for, by verb, or by verb and variant. The other verbs are steps of programs."""

@@ -45,8 +45,10 @@ def _classify_refusal(found: AnyLosses) -> str:
 
 def evaluate_losses(answer: Layout, count: int) -> AnyLosses:
     """Return whether any `count` nodes can be lost."""
-    layout, borne = decode_layout(answer), count <= answer["bearable"]
-    pinned, homes = layout.pinned_vms(), {vm.name: node for vm, node in layout.vms}
+    layout = decode_layout(answer)
+    borne = count <= answer["bearable"]
+    pinned = layout.pinned_vms()
+    homes = {vm.name: node for vm, node in layout.vms}
     found = losses.search_worst_case(layout, pinned, count, WORK)
     worst = found.worst or losses.LossCase((), (), 0)
     return {
@@ -113,14 +115,16 @@ def _verdict_line(found: AnyLosses) -> str:
     if refusal == "not-known-yet":
         return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"
     if refusal == "no":
-        return f"no: the cluster does not survive {loss} (the search was {'not ' * (not found['exhaustive'])}exhaustive)"
+        extent = "exhaustive" if found["exhaustive"] else "not exhaustive"
+        return f"no: the cluster does not survive {loss} (the search was {extent})"
     return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"
 
 
 def _describe_stages(stages: list[Stage], names: dict[int, str]) -> str:
     told = []
     for stage in stages:
-        lost, proven = stage["lose"], stage["proven"]
+        lost = stage["lose"]
+        proven = stage["proven"]
         parts = [f"{_join_node_names(lost, names)} {'are' if len(lost) > 1 else 'is'} lost"] if lost else []
         if proven != lost:
             parts.append(f"the VMs of {_join_node_names(proven, names)} are placed")

@@ -487,8 +487,9 @@ def balance_lines(answer: Balance, names: dict[int, str]) -> Iterator[str]:
             rows.append((str(each["step"]), each["vm"], *where, render.describe(MOVES, each["cause"])))
         yield from (*render.table(rows), "")
     if answer["loads"]:
-        before, after = ([each["before"] for each in answer["loads"]], [each["after"] for each in answer["loads"]])
-        then = f", then {min(after)} to {max(after)} %" * bool(answer["moves"])
+        before = [each["before"] for each in answer["loads"]]
+        after = [each["after"] for each in answer["loads"]]
+        then = f", then {min(after)} to {max(after)} %" if answer["moves"] else ""
         yield f"the nodes use {min(before)} to {max(before)} % of their memory{then}"
     if answer["more"]:
         yield "--most has left further moves out"

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Forecast, Vm
-from corolistener.core.model.closed import REMEDIES
+from corolistener.core.model.ineligibility import REMEDIES
 from corolistener.core.model.levels import OLDEST_MEMBER, OLDEST_RELEASE
 from corolistener.core.placement.obstacles import Obstacle, format_refusal_tuples
 from corolistener.core.protocol import commands
@@ -71,7 +71,8 @@ def describe_vm_eligibility(node: NodeFacts) -> str:
 
 
 def fence_confirm_advice(node: int, names: dict[int, str]) -> str:
-    name, word = vm_text.node_name(names, node), commands.node_argument(node, names)
+    name = vm_text.node_name(names, node)
+    word = commands.node_argument(node, names)
     return f"if you are certain that {name} is off, `corolistener fence --confirm {word}` confirms that"
 
 

@@ -68,7 +68,8 @@ class Codec(Generic[T]):
 
     def __init__(self, kind: type[T], language: types.ModuleType, names: Names) -> None:
         self._shape = _build_shape(kind, names) or _identity_shape(kind)
-        self._decoder, self._encoder = language.Decoder(self._shape.decoded), language.Encoder()
+        self._decoder = language.Decoder(self._shape.decoded)
+        self._encoder = language.Encoder()
 
     def to_encodable(self, value: T) -> Any:
         """Return what msgspec encodes with the declared names."""
@@ -94,7 +95,8 @@ def _build_shape(kind: Any, declared: Names) -> Shape | None:
     alone, many times faster."""
     if isinstance(kind, type) and dataclasses.is_dataclass(kind):
         return _dataclass_shape(kind, declared)
-    origin, inner = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    inner = get_args(kind)
     found = [_build_shape(each, declared) for each in inner]
     if not any(found):
         return None

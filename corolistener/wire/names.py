@@ -3,6 +3,8 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
+from typing import get_args
+
 from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.model.mirrors import CopyState, MirrorHost
@@ -13,6 +15,7 @@ from corolistener.wire.vm_names import VM_NAMES
 
 NAMES: dict[type, str | Shape] = {
     **VM_NAMES,
+    **{kind: kind.wire.names for kind in get_args(requests.OperatorRequest)},
     belongings.CopyOffer: "uuid generation to copy",
     belongings.Copies: "offers? stored? lacking? unsaved? failed?",
     config.ConfigId: "version sha256",
@@ -50,7 +53,6 @@ NAMES: dict[type, str | Shape] = {
     mirrors.SourceCheck: "serial retries done unreadable",
     mirrors.ScrubReport: "number percent left_s done broken differing",
     mirrors.MirrorReport: "host copies",
-    mirrors.MirrorRequest: "verb name id size node peer source degraded? snapshots?",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
         "belongings? unprotected? unresumed? requested? tpm_kept? forced? unprotected_named?"
@@ -123,18 +125,5 @@ NAMES: dict[type, str | Shape] = {
     messages.DiskReport: "works slow file",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
-    requests.StartRequest: "name node force overcommit? blank_state?",
-    requests.StopRequest: "name force shutdown_ms?",
-    requests.RestartRequest: "name force overcommit shutdown_ms?",
-    requests.MoveRequest: "name to live overcommit? job? force? shutdown_ms?",
-    requests.PolicyRequest: "name policy",
     requests.Policy: "priority start_order together apart nodes managed prefer? failback? boot_wait_s?",
-    requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",
-    requests.BalanceRequest: "most overcommit",
-    requests.DrillRequest: "node means passed at text",
-    requests.FenceRequest: "node",
-    requests.ForgetRequest: "name",
-    requests.CancelRequest: "name stop?",
-    requests.AcceptLossRequest: "",
-    requests.ServiceRequest: "paused",
 }

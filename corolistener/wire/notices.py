@@ -15,7 +15,7 @@ REPLICATION = "replication"
 """The subjects of these five are: ids of incidents (twice), one fixed word, names of VMs, and ids of nodes."""
 PROBLEM = "problem"
 PROBLEM_OVER = "problem-over"
-"""The subjects of these two are keys of problems (diagnosis/lasting)."""
+"""The subjects of these two are keys of problems (diagnosis/debounce)."""
 TOPICS = (OVER, OPEN, NO_QUORUM, VMS_WAIT, REPLICATION, PROBLEM, PROBLEM_OVER)
 ANNOUNCES = {VMS_WAIT: "vms-down", REPLICATION: "replication-broken"}
 """The problems whose beginning has a topic of its own."""

@@ -60,7 +60,8 @@ def _mask_user_input(part: str) -> str:
 
 def _mask_login_password(word: str) -> str:
     """Mask the password in USER:PASSWORD@HOST. People type passwords with any character, so it ends at the last @."""
-    scheme, end = word.find("://"), word.rfind("@")
+    scheme = word.find("://")
+    end = word.rfind("@")
     colon = word.find(":", scheme + 1 if 0 <= scheme < end else 0, max(end, 0))
     return word if colon < 0 else word[: colon + 1] + "*" * (end - colon - 1) + word[end:]
 

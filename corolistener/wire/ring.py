@@ -7,7 +7,7 @@ the names of fields (wire/names).
 
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 
@@ -67,7 +67,9 @@ TYPES: dict[int, type[messages.Message]] = {
     151: drill.DrillEcho,
     160: mirrors.MirrorReport,
 }
-PROPOSED, FORWARDED, PART = 7, 21, 30
+PROPOSED = 7
+FORWARDED = 21
+PART = 30
 HIDDEN = 201
 """The type of a message that contains another type and its body (`hide`)."""
 HIDDEN_BY_PREVIOUS = 200
@@ -83,28 +85,13 @@ CHANGES: dict[int, type[edits.Change]] = {
     7: edits.BumpVersion,
     8: edits.AddNodes,
 }
-REQUESTS: dict[int, type[requests.OperatorRequest]] = {
-    1: requests.StartRequest,
-    2: requests.StopRequest,
-    3: requests.MoveRequest,
-    4: requests.PolicyRequest,
-    5: requests.MaintenanceRequest,
-    6: requests.FenceRequest,
-    7: requests.ForgetRequest,
-    12: requests.ServiceRequest,
-    15: requests.AcceptLossRequest,
-    37: requests.BalanceRequest,
-    39: requests.CancelRequest,
-    40: requests.DrillRequest,
-    41: requests.RestartRequest,
-    42: mirrors.MirrorRequest,
-}
+REQUESTS: dict[int, type[requests.OperatorRequest]] = {cls.wire.number: cls for cls in get_args(requests.OperatorRequest)}
+assert len(REQUESTS) == len(get_args(requests.OperatorRequest)), "two requests have the same number"
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}
-_REQUEST_NUMBERS = {cls: number for number, cls in REQUESTS.items()}
 _STRICT = msgspec.msgpack.Encoder()
 _CODECS: dict[type, Codec[Any]] = {
-    cls: Codec(cls, msgspec.msgpack, names.NAMES) for cls in (*_NUMBERS, *_CHANGE_NUMBERS, *_REQUEST_NUMBERS)
+    cls: Codec(cls, msgspec.msgpack, names.NAMES) for cls in (*_NUMBERS, *_CHANGE_NUMBERS, *REQUESTS.values())
 }
 _PROPOSAL = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
 _FORWARDED = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
@@ -148,7 +135,7 @@ def encode(message: messages.Message) -> bytes:
         body = _encode_msgpack((message.request, kind, msgspec.Raw(encode_fields(message.change))))
     elif isinstance(message, messages.RequestForwarded):
         number = FORWARDED
-        kind = _REQUEST_NUMBERS[type(message.body)]
+        kind = message.body.wire.number
         body = _encode_msgpack((message.request, kind, msgspec.Raw(encode_fields(message.body)), message.by))
     else:
         number = _NUMBERS[type(message)]

@@ -108,8 +108,13 @@ def keys_to_delete(rows: Rows) -> Iterator[tuple[str, str]]:
 
 def assemble_ledger(found: Iterable[Row]) -> tuple[Version, Rows]:
     """Assemble a ledger from rows, which may be in any order, and return the ledger's version and content."""
-    version, panic, owner = Version(), None, Owner("")
-    placed, known, proven, maintenance = list[Placed](), list[Known](), list[Proven](), list[Maintenance]()
+    version = Version()
+    panic = None
+    owner = Owner("")
+    placed = list[Placed]()
+    known = list[Known]()
+    proven = list[Proven]()
+    maintenance = list[Maintenance]()
     extras = list[Extra]()
     for row in found:
         match row:

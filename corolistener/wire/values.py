@@ -149,6 +149,8 @@ def _validate_depth_and_bytes(data: Any, depth: int) -> None:
         raise RecursionError
     if isinstance(data, dict) and data.get("!") == "bytes":
         base64.b64decode(data.get("v", 0))
-    for each in data.values() if isinstance(data, dict) else data if isinstance(data, list) else ():
+    if not isinstance(data, dict | list):
+        return
+    for each in data.values() if isinstance(data, dict) else data:
         if isinstance(each, (dict, list)):
             _validate_depth_and_bytes(each, depth - 1)

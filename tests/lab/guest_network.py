@@ -12,8 +12,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import DropAddress, HoldAddress, Until
 from corolistener.core.protocol.events import AddressConflict, Event, UplinksChanged
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.addresses.announce import AGAIN_MS
-from corolistener.effects.addresses.cloud import Addresses
+from corolistener.effects.addresses.cloud import AGAIN_MS, Addresses
 from corolistener.ids import Instant, NodeId, Ticket
 
 MAC, STALE = "02:00:00:00:00:01", "02:00:00:00:00:99"

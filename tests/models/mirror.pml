@@ -1,4 +1,4 @@
-/* A mirrored disk (core/mirrors/rules.py, tending.py, deciding.py; safety rule 52), on DRBD 8.4 as in Linux 6.1.
+/* A mirrored disk (core/mirrors/rules.py, local_copies.py, row_changes.py; safety rule 52), on DRBD 8.4 as in Linux 6.1.
  *
  * Two hosts and one VM. Checked: the invariant; no guest reads stale data; no stale copy is the source of a resync; no split brain;
  * no write of an old instance lands after a takeover. When no step is left, the VM runs and both copies count, unless NEEDS_OPERATOR.
@@ -193,7 +193,7 @@ mtype = {
 #define PROMOTES (ENTITLED && EXCLUSIVE && !my.primary)
 #define DISCONNECTS (ENTITLED && !EXCLUSIVE && PERMITTED && !(away == NOBODY && LINKED(my)))
 
-/* `vms/mirrored._is_mirror_usable` */
+/* `vms/mirror_access._is_mirror_usable` */
 #define READY (WRITABLE(my) && (!EXCLUDED || PEER_GOOD(my)) && EXCLUSIVE && (my.peer_disk != CONSISTENT || BUG == STARTS_EARLY))
 
 /* -- DRBD. `h` is the host that acts, and `p` is its peer. */
@@ -381,7 +381,7 @@ inline forget(h) { h.said = 0; h.said_primary = 0; h.said_attached = 0; h.said_g
 inline form_view() { forget(my); forget(its) }
 inline name(n) { sole = n; spent = 0; my.said_stand = 0; its.said_stand = 0 }
 
-/* `knowledge.is_copy_current`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
+/* `mirror_state.is_copy_current`, and the reasons for a failover: a proof, rule 31, or a VM that cannot start.
  * A member's release of the VM is delivered after its earlier reports.
  */
 #define COUNTS (my.said_good && !EXCLUDED)
@@ -491,7 +491,7 @@ active [2] proctype host() {
     NEVER("reached", WITNESS)
 #endif
 
-    /* tending.py */
+    /* local_copies.py */
     STEP("reports", away != ME && !(my.said && SAID_ROLE && SAID_DISK && my.said_stand == STAND), report())
     STEP("lists", my.paired != PAIRED, my.paired = PAIRED)
     STEP("permits", !my.permit && STAND == HOLDS, my.permit = 1)
@@ -506,7 +506,7 @@ active [2] proctype host() {
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || ((EXCLUDED || my.disk == DISKLESS) && !LINKED(my))), demote())
 
-    /* deciding.py, and the placement */
+    /* row_changes.py, and the placement */
     STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && (!OTHER_WRITES || LEFT_BEHIND))), name(ME))
     STEP("returns the row", my.said_stand == RETURNS && its.said, name(NOBODY))
     STEP("ends its exclusion", BUG == TARGET_RETURNS && EXCLUDED && my.disk == GOOD && PEER_GOOD(my) && !its.permit, name(NOBODY))

@@ -1,4 +1,4 @@
-/* The rule by which one node of two goes on alone (core/ledger/sync.py, core/fencing/alone.py; safety rule 25).
+/* The rule by which one node of two goes on alone (core/ledger/sync.py, core/fencing/surviving_half.py; safety rule 25).
  *
  * Checked: every commit descends from all earlier commits, so the ledger's history never splits. And while a node goes on alone,
  * with or without the device's vote, the other takes nothing.

@@ -92,6 +92,34 @@ def test_functions_are_short(path: Path, tree: ast.Module) -> None:
             assert lines <= FUNCTION_MOST, f"{name(path)}:{node.lineno}: {node.name} has {lines} lines"
 
 
+def is_truth_value(node):
+    if isinstance(node, ast.BoolOp):
+        return any(map(is_truth_value, node.values))
+    return isinstance(node, ast.Compare) or ast.unparse(node).startswith(("bool(", "not "))
+
+
+def describe_packing(node):
+    match node:
+        case ast.Assign(targets=[ast.Tuple(elts=targets)], value=ast.Tuple(elts=values)):
+            is_swap = set(map(ast.unparse, targets)) & set(map(ast.unparse, values))
+            return "" if is_swap else "write one assignment a line"
+        case ast.IfExp(body=ast.IfExp()) | ast.IfExp(orelse=ast.IfExp()):
+            return "write nested conditionals as if and elif"
+        case ast.BinOp(op=ast.Mult()) if is_truth_value(node.left) or is_truth_value(node.right):
+            return "write a condition instead of a product with a truth value"
+    return ""
+
+
+@for_each_module
+def test_a_line_has_one_fact(path, tree):
+    assert not [f"line {node.lineno}: {advice}" for node in ast.walk(tree) if (advice := describe_packing(node))]
+
+
+@pytest.mark.parametrize("line", ["a, b = 1, 2", "a if b else c if d else e", "'s' * (n > 1)", "[a] * bool(b)"])
+def test_a_packed_line_is_noticed(line):
+    assert any(map(describe_packing, ast.walk(ast.parse(line))))
+
+
 @for_each_module
 def test_only_daemon_and_effects_wait(path: Path, tree: ast.Module) -> None:
     waiting = [node.lineno for node in ast.walk(tree) if isinstance(node, ast.AsyncFunctionDef)]

@@ -165,10 +165,8 @@ def stories() -> Iterator[str]:
     """Yield the commands of stories, the words of `order`, faults and conditions."""
     teller, faults = module("sim.runs.script").Teller, module("sim.faults.registry")
     yield from (f"story command {name[3:].replace('_', '-')}" for name in dir(teller) if name.startswith("do_"))
-    for node in ast.walk(ast.parse(inspect.getsource(module("sim.runs.script_vms")))):
-        if isinstance(node, ast.FunctionDef) and node.name == "do_order":
-            tables = [each for each in ast.walk(node) if isinstance(each, ast.Dict)]
-            yield from (f"story order {text}" for table in tables for key in table.keys if key for text in texts(key))
+    orders = module("sim.runs.script_orders")
+    yield from (f"story order {name}" for name in (*orders.DECLARED, *orders.OTHERS))
     yield from (f"story edit {name}" for name in module("sim.runs.script").EDITS)
     yield from (f"story fault {name}" for name in faults.ALL_FAULTS)
     yield from (f"story condition {name}" for name in faults.ALL_CONDITIONS)

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from corolistener.core.ledger import adopted, copies, wishes
+from corolistener.core.ledger import adoption_marks, copies, wishes
 from corolistener.core.model import addresses, boot_wait, needs, origin, preferences
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.migration.belongings import copy_of, with_copy
@@ -21,7 +21,7 @@ from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan_placements
 from corolistener.core.protocol.messages import Append
-from corolistener.core.recovery import homes
+from corolistener.core.recovery import home_marks
 from corolistener.effects.vm.domain_xml import parse_content
 from corolistener.effects.vm.inspection import Rules, build_vm_and_why_unmanaged
 from corolistener.effects.vm.settings import Manage, VmSettings
@@ -172,7 +172,7 @@ def test_the_other_keys_of_a_vm():
 
 
 def test_the_keys_of_a_row():
-    row = copies._with_series(SCOPE, homes.with_marks(adopted.with_adoption_mark(SCOPE, ROW), Marks(3, True, 2)))
+    row = copies._with_series(SCOPE, home_marks.with_marks(adoption_marks.with_adoption_mark(SCOPE, ROW), Marks(3, True, 2)))
     row = moves.with_job(
         moves.with_abandonment(moves.with_cancellation(wishes.with_wish(SCOPE, row, Goal.STOP, True), 'o"p')), "17"
     )
@@ -194,7 +194,9 @@ def test_the_keys_of_a_row():
     )
     assert (wishes.wish_of(SCOPE, read), copies.copy_series_of(read)) == (Wish(Goal.STOP, True, False), '"8.2.5"')
     assert of_row(
-        homes.with_marks(adopted.without_adoption_mark(wishes.without_wish(moves.without_move_marks(read))), Marks())
+        home_marks.with_marks(
+            adoption_marks.without_adoption_mark(wishes.without_wish(moves.without_move_marks(read))), Marks()
+        )
     ) == [("series", '"8.2.5"')]
 
 

@@ -5,7 +5,7 @@ from gate import first_in_gate
 
 from corolistener.core.ledger import copies
 from corolistener.core.model import needs
-from corolistener.core.vms.belongings import custody, receipts, standing
+from corolistener.core.vms.belongings import copy_status, custody, receipts
 from corolistener.core.vms.local_state import Custody
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs import script
@@ -109,8 +109,8 @@ def test_the_ledger_names_no_copy_that_only_one_node_has(monkeypatch):
 @pytest.mark.parametrize(
     ("module", "name", "stand_in", "steps", "verdict"),
     [
-        (standing, "check_operation_may_begin", lambda *_: True, "kill n2", "with blank state"),
-        (standing, "_owes_last_copy", lambda *_: False, "order n1 move a n1 cold", "instead of"),
+        (copy_status, "check_operation_may_begin", lambda *_: True, "kill n2", "with blank state"),
+        (copy_status, "_owes_last_copy", lambda *_: False, "order n1 move a n1 cold", "instead of"),
         (needs, "_effective_needs", lambda _: frozenset(), "vm create b on n2; advance 300ms; kill n2", "with blank state"),
         (custody, "Custody", lambda placement, records: Custody(placement, records=True), "order n1 move a n1", "goes back"),
     ],

@@ -6,7 +6,7 @@ import pytest
 from searches.commands import cases, judge, play
 
 from corolistener.core.operators import results
-from corolistener.core.operators.following import Done
+from corolistener.core.operators.request_progress import Done
 from corolistener.core.protocol.requests import CancelRequest, MoveRequest, StartRequest, StopRequest
 from corolistener.core.vms import shutdowns
 from corolistener.sim.machine.hypervisor import Hypervisor

@@ -9,7 +9,7 @@ from corolistener.core.ledger import resignation
 from corolistener.core.membership import uplink
 from corolistener.core.vms import abandonment, shutdowns, user_moves
 from corolistener.core.vms.instance import Target
-from corolistener.core.vms.watchdog import dangers
+from corolistener.core.vms.watchdog import exposure
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs import script
 
@@ -60,7 +60,7 @@ CASES = {
     "a watchdog bites although no node relies on it": Case(
         "nodes 3; vms agents proofs=farewell,agent,operator",
         f"{ALL_HANG}; {ALL_CUT}; advance 20s",
-        (dangers, "may_lose_vms_by_timeout", lambda s: True),
+        (exposure, "may_lose_vms_by_timeout", lambda s: True),
         "node 2 loses its power .the watchdog bites",
     ),
     "the source of a user's migration gives way at once": Case(

@@ -17,7 +17,7 @@ from gate import first_in_gate
 
 from corolistener.core.hold import permit
 from corolistener.core.vms.isolation import stages
-from corolistener.core.vms.watchdog import dangers
+from corolistener.core.vms.watchdog import exposure
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.world import isolations
@@ -163,9 +163,9 @@ def test_an_isolation_covers_only_its_own_vms_and_ends_the_hold():
     permit.update_permit(s, daemon.now())
     assert not s.hold.permit.granted
     s.isolation.stage = stages.IsolationStage.CONFIRMED
-    assert dangers.are_vms_harmless(s, daemon.now())
+    assert exposure.are_vms_harmless(s, daemon.now())
     s.isolation.vms = replace(s.isolation.vms, generations=())
-    assert not dangers.are_vms_harmless(s, daemon.now())
+    assert not exposure.are_vms_harmless(s, daemon.now())
 
 
 @pytest.mark.parametrize("nodes", [PAIR, THREE])

@@ -8,7 +8,6 @@ from gate import first_in_gate
 
 from corolistener.core import pass_gate
 from corolistener.core.protocol.events import Finished
-from corolistener.core.vms import inventory
 from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.runs.seeds import Played, draw_plan, play_plan
 
@@ -34,11 +33,6 @@ def test_a_skipped_pass_had_nothing_to_do(vms: int, seeds: int) -> None:
 
 
 def test_a_gate_that_skips_too_much_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    usual = pass_gate.is_quiet_event
-    monkeypatch.setattr(pass_gate, "is_quiet_event", lambda s, event: usual(s, event) or isinstance(event, Finished))
+    usual = pass_gate.is_routine_event
+    monkeypatch.setattr(pass_gate, "is_routine_event", lambda s, event: usual(s, event) or isinstance(event, Finished))
     assert any("a skipped pass had work to do" in (repeated(seed, 8).violation or "") for seed in range(1, 9))
-
-
-def test_a_cache_whose_key_lacks_an_input_is_noticed(monkeypatch):
-    monkeypatch.setattr(inventory, "InventoryInputs", lambda **inputs: "always the same")
-    assert "a skipped pass had work to do" in repeated(1, 8).violation

@@ -7,9 +7,9 @@ from searches.sequences import events, play
 from searches.sequences.judge import Judge
 from searches.sequences.room import TICK_MS, Room, Timers
 
-from corolistener.core.fencing import alone, kinds, schedule
+from corolistener.core.fencing import kinds, schedule, surviving_half
 from corolistener.core.fencing.evidence import ForeignHold
-from corolistener.core.model.hold.own import OwnHold
+from corolistener.core.model.hold.local_hold import OwnHold
 from corolistener.core.model.hold.rule import Hold
 from corolistener.core.vms import departure, targets
 from corolistener.core.vms.instance import Target
@@ -27,7 +27,7 @@ def _never_suspends(instance, *rest):
 
 
 SABOTAGES = {
-    "a half never goes on": ([(alone, "go_on_alone_if_proven", lambda s, now: None)], "pair: n1 dies", "v1 is down"),
+    "a half never goes on": ([(surviving_half, "go_on_alone_if_proven", lambda s, now: None)], "pair: n1 dies", "v1 is down"),
     "a needless fence": (
         [(schedule, "is_fencing_needless", lambda s, node: False)],
         "pair-agents: n1 drained, n2 cable-brief",
@@ -115,7 +115,7 @@ def test_an_outdated_instance_that_runs_again_is_found(taken_over):
 
 def test_a_host_that_went_on_alone_is_no_excuse_after_the_hosts_have_met(monkeypatch):
     room, _ = play.told(events.read("pair: n1 cable-long"), 6)
-    monkeypatch.setattr(alone, "go_on_alone_if_proven", lambda s, now: None)
+    monkeypatch.setattr(surviving_half, "go_on_alone_if_proven", lambda s, now: None)
     room.begin(*events.read("pair: n2 dies").events)
     room.advance(play.QUIET_MS)
     assert "v2 is down" in room.referee.ending().wrong

@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.placement import balance, board, inputs
-from corolistener.core.recovery import calm, homes, migration, voluntary
+from corolistener.core.recovery import hold_off, home_marks, migration, voluntary
 from corolistener.sim.runs import script
 
 STORIES = Path(__file__).parent / "placement"
@@ -23,13 +23,13 @@ def _runs(report: Report) -> bool:
 
 
 SABOTAGES = {
-    "is on a node that is not a member": ("not-during-a-panic-or-a-recovery", [(calm, "why_not_calm", lambda s: "")]),
-    "after the members have changed": ("failback", [(calm, "hold_off_ends_at", lambda s: 0)]),
+    "is on a node that is not a member": ("not-during-a-panic-or-a-recovery", [(hold_off, "why_not_calm", lambda s: "")]),
+    "after the members have changed": ("failback", [(hold_off, "hold_off_ends_at", lambda s: 0)]),
     "by a restart": (
         "three-failures",
         [(voluntary, "why_not_migratable", lambda s, row: ""), (migration, "can_migrate", _runs)],
     ),
-    "after 3 failures": ("three-failures", [(homes, "with_marks", lambda row, marks: row)]),
+    "after 3 failures": ("three-failures", [(home_marks, "with_marks", lambda row, marks: row)]),
     "it swings": (
         "automatic-balance",
         [(balance, "_find_relieving_move", _any_part)],

@@ -38,7 +38,7 @@ from corolistener.cli.checks import (
 )
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, run_with_timeout
-from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s, timeout_text, wait_for_result
+from corolistener.cli.checks.time_limits import local_timeout_s, remote_timeout_s, timeout_text, wait_for_result
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
@@ -129,11 +129,9 @@ def run_checks(config: str | None, agents: bool = True, noisy: bool = True) -> I
         return
     settings = examined.settings
     yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
-    began, asked, answers = (
-        time.monotonic(),
-        start_thread(check_ring.query_corosync),
-        start_thread(partial(_fetch_diagnosis, settings.paths.run)),
-    )
+    began = time.monotonic()
+    asked = start_thread(check_ring.query_corosync)
+    answers = start_thread(partial(_fetch_diagnosis, settings.paths.run))
     try:
         if run_with_timeout("corosync.conf", lambda: first_step.needs_setup(config)):
             yield Finding(ERROR, "corosync.conf", first_step.INIT, settings.cluster.corosync_conf)
@@ -301,7 +299,8 @@ def _check_service_hooks(found: Found) -> Iterator[Finding]:
 
 def _check_agent_settings(found: Found) -> Iterator[Finding]:
     """Check the fence agents: the programs can be executed, the nodes exist, and other users cannot read the passwords."""
-    settings, known = found.settings, set[int | str]()
+    settings = found.settings
+    known = set[int | str]()
     for node in found.facts.nodes if found.facts is not None else ():
         known |= {node.nodeid, node.name}
     for agent in settings.agents:
@@ -364,7 +363,8 @@ def _check_corosync_drop_in(found: Found) -> Iterator[Finding]:
 def _check_file_times(found: Found) -> Iterator[Finding]:
     """Report files whose timestamp is in the future. Either this node's clock is wrong now, or it was wrong when the files
     were written."""
-    settings, now = found.settings, time.time()
+    settings = found.settings
+    now = time.time()
     paths = (settings.path, settings.cluster.corosync_conf, settings.cluster.key_file, settings.vmmgr.conf)
     ahead = {path: os.stat(path).st_mtime - now for path in paths if os.path.exists(path)}
     late = {path: seconds for path, seconds in ahead.items() if seconds > FUTURE_S}

@@ -81,7 +81,8 @@ def check_keeper_release(found: Found) -> Iterator[Finding]:
 
 def check_stray_cloud_ip(found: Found) -> Iterator[Finding]:
     """Report each network device that has the cloud IP although the daemon does not hold the address there."""
-    address, told = found.settings.address, found.status["address"] if found.status else None
+    address = found.settings.address
+    told = found.status["address"] if found.status else None
     if address is None:
         return
     held = (address.device,) if told and told["state"] in ("held", "in-doubt") else ()

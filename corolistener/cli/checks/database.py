@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.host import trust
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import is_running

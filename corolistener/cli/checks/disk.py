@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from corolistener.cli.checks import ring
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Versions
@@ -72,7 +72,8 @@ def check_ballot_time(found: Found, status: "Status") -> Iterator[Finding]:
         return
     token_ms, consensus_ms, _ = ring.corosync_timers(found)
     lease_ms = status["lease"]["duration_ms"] or found.settings.least_lease_ms(token_ms, consensus_ms)
-    left_ms, needed_ms = lease_ms - token_ms - consensus_ms, BALLOT_BEATS * me["disk_beat_ms"]
+    left_ms = lease_ms - token_ms - consensus_ms
+    needed_ms = BALLOT_BEATS * me["disk_beat_ms"]
     text = (
         f"a beat takes {me['disk_beat_ms']} ms, and a ballot {needed_ms} ms; after a split, {left_ms} ms of the lease are left"
     )

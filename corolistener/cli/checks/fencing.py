@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from corolistener.answers.status import Node
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import format_loss_of
@@ -58,7 +58,8 @@ def _nodes_with_and_without_agent(rows: Sequence[Node], node: int) -> tuple[list
 
 def check_agent_levels(found: Found) -> Iterator[Finding]:
     """Check that the success of each agent or group in this node's settings would prove something."""
-    settings, nodes = found.settings, found.facts.nodes if found.facts is not None else ()
+    settings = found.settings
+    nodes = found.facts.nodes if found.facts is not None else ()
     flaws = (
         fence.why_level_is_no_proof(level)
         for node in nodes
@@ -76,7 +77,9 @@ def check_agent_coverage(found: Found) -> Iterator[Finding]:
     """Check that every node can be fenced by every other node, because each of them may be master."""
     if found.facts is None or len(found.facts.nodes) < 2:
         return
-    rows, agents, me = found.status["nodes"] if found.status else [], found.settings.agents, find_own_node_id(found.facts.nodes)
+    rows = found.status["nodes"] if found.status else []
+    agents = found.settings.agents
+    me = find_own_node_id(found.facts.nodes)
     if agents or any(row["fences"] for row in rows):
         names: dict[int, str] = {node.nodeid: node.name for node in found.facts.nodes}
         for node in found.facts.nodes:
@@ -102,7 +105,8 @@ def _coverage_findings(rows: Sequence[Node], node: int, names: dict[int, str], h
     """Yield a finding unless every other member can fence `node`. `here`: True if `node` is this node. `own`: True if it also
     has an agent for itself, which it never uses."""
     able, unable = _nodes_with_and_without_agent(rows, node)
-    mend, name = _missing_agent_advice(rows, unable), names[node] or f"node {node}"
+    mend = _missing_agent_advice(rows, unable)
+    name = names[node] or f"node {node}"
     if able and unable:
         yield Finding(WARNING, TOPIC, f"not every master can fence {name}: {mend}")
     elif unable:
@@ -157,7 +161,8 @@ def _power_state_finding(asked: fence.Asked, node: int, name: str) -> Finding:
 
 def fence_test_findings(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:
     """Judge the answers of `fence --test`. `here`: True if `node` is this node. `off`: True if an agent reported "off"."""
-    (able, unable), name = _nodes_with_and_without_agent(rows, node), vm_text.node_name(vm_text.node_names(rows), node)
+    (able, unable) = _nodes_with_and_without_agent(rows, node)
+    name = vm_text.node_name(vm_text.node_names(rows), node)
     if off and (here or any(row["id"] == node and row["status"] == "joined" for row in rows)):
         yield Finding(ERROR, TOPIC, f"{name} runs, but an agent reports it as off: correct the plug or address")
     if here and not able:
@@ -186,9 +191,11 @@ def check_watchdog(found: Found) -> Iterator[Finding]:
         yield from _check_named_module(found)
         yield from _check_watchdog_holder(found)
         if weak := describe_watchdog_weakness(read_driver_identity(device)):
-            level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
+            level = WARNING
+            so = "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
-                level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
+                level = NOTE
+                so = "but it is accepted as proof because of fencing.weak_watchdogs"
             yield Finding(level, "vms", f"{weak}, {so}", device)
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple, TypeVar
 
 from corolistener.answers.diagnosis import Diagnosed
-from corolistener.cli.checks.patience import timeout_text, wait_for_result
+from corolistener.cli.checks.time_limits import timeout_text, wait_for_result
 from corolistener.cli.common import modules
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
@@ -17,7 +17,10 @@ from corolistener.errors import CorolistenerError
 from corolistener.host.threads import start_thread
 from corolistener.settings.schema import Settings
 
-OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
+OK = "ok"
+NOTE = "note"
+WARNING = "warning"
+ERROR = "error"
 """The levels of findings. A note is only information. A warning means that something works, but is probably a mistake."""
 UNCHECKED = "unchecked"
 T = TypeVar("T")
@@ -42,7 +45,12 @@ class Finding:
     local: bool = True
 
     def __str__(self) -> str:
-        where = f"{self.path}:{self.line}: " if self.line else f"{self.path}: " if self.path else ""
+        if self.line:
+            where = f"{self.path}:{self.line}: "
+        elif self.path:
+            where = f"{self.path}: "
+        else:
+            where = ""
         return f"{self.level:<8} {self.topic}: {where}{self.text}" + (f" [{self.code}]" if self.code else "")
 
 
@@ -116,7 +124,8 @@ def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
 
     The checks that get no answer share one last finding, unless their silence is an error.
     """
-    began, unchecked = time.monotonic(), list[str]()
+    began = time.monotonic()
+    unchecked = list[str]()
     for check, result in [(check, start_thread(partial(_run_check, check, found))) for check in checks]:
         try:
             yield from wait_for_result(result, check.asks, began + check.more_s)

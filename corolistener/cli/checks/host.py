@@ -14,14 +14,15 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.host import sleep
 from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
 from corolistener.settings.schema import shipped_file_path
 
-NEEDED, LITTLE = 1 << 20, 64 << 20
+NEEDED = 1 << 20
+LITTLE = 64 << 20
 """Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
 `check` warns that the disk is nearly full."""
 RUN = "/run"
@@ -31,10 +32,13 @@ RUN_INODES = 10_000
 """/run is nearly full if less than RUN_SHARE is free, and also less than these amounts."""
 INODES_NEEDED = 16
 """About as many as the start of one VM takes."""
-UNIT, COROSYNC = "corolistener.service", "corosync.service"
+UNIT = "corolistener.service"
+COROSYNC = "corosync.service"
 SYSTEMD = Path("/run/systemd/system")
 """This directory exists only on a machine that was booted with systemd."""
-GET_FLAGS, IMMUTABLE, APPEND = 0x80086601, 0x10, 0x20
+GET_FLAGS = 0x80086601
+IMMUTABLE = 0x10
+APPEND = 0x20
 """The constants FS_IOC_GETFLAGS, FS_IMMUTABLE_FL and FS_APPEND_FL from linux/fs.h."""
 
 

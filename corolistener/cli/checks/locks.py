@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import NOTE, OK, WARNING, Finding
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.core.model import findings as codes
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind

@@ -13,7 +13,8 @@ TOPIC = "notify"
 
 def check_channels(found: Found) -> Iterator[Finding]:
     """Report on each channel that has a receiver."""
-    settings, notify = found.settings, found.settings.notify
+    settings = found.settings
+    notify = found.settings.notify
     failures = (
         outbox.load_kept_state(read_words_file(settings.paths.state, outbox.MEMORY)[0], 0).failures
         if notify.configured_channels()
@@ -24,7 +25,8 @@ def check_channels(found: Found) -> Iterator[Finding]:
             yield Finding(OK, TOPIC, f"{channel} is set, and no failure is recorded: `corolistener notify test` tries it")
             continue
         entry = found.facts.node(NodeId(failure.node)) if found.facts is not None else None
-        who, then = entry.name if entry and entry.name else f"node {failure.node}", "is lost" if failure.final else "has failed"
+        who = entry.name if entry and entry.name else f"node {failure.node}"
+        then = "is lost" if failure.final else "has failed"
         text = f"{channel}: a notification ({failure.topic}) {then} on {who}: {failure.why}"
         yield Finding(WARNING, TOPIC, f"{text}; `corolistener notify test` tries it again")
     if notify.ca_file and not os.path.isfile(notify.ca_file):

@@ -104,7 +104,8 @@ def predict_endurance(
     `qnetd`: True if corosync-qnetd breaks ties. The nodes then keep the usual timeout.
     `pair`: True if the cluster has two nodes, so that the survivor is a half.
     """
-    fencing, storages = settings.fencing, settings.vms.shared_storage
+    fencing = settings.fencing
+    storages = settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
     short_ms = fencing.isolation_watchdog_ms or 0
     isolates = able and bool(short_ms) and could_isolate(settings.vms) and all(_isolation_suitability(settings.vms))

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, hypervisor_kind_of
@@ -67,7 +67,7 @@ def check_disk_access(uses: Sequence["Use"]) -> Iterator[Finding]:
     there = [use for use in uses if os.path.exists(use.path)]
     tried = [use for use in there if not (gives and _is_given_block_device(use))]
     wrong = [each for user in sorted({use.user for use in tried}) for each in _check_access_as_user(user, tried)]
-    yield from wrong or [Finding(OK, "vms", "QEMU's user can open the disks of all VMs")] * bool(there)
+    yield from wrong or ([Finding(OK, "vms", "QEMU's user can open the disks of all VMs")] if there else [])
 
 
 def _is_given_block_device(use: "Use") -> bool:

@@ -20,7 +20,8 @@ from corolistener.host import trust
 from corolistener.host.hypervisor import libvirt_conf
 from corolistener.settings.schema import Settings
 
-PKI, PKI_MIGRATE = "/etc/pki/qemu", "/etc/pki/libvirt-migrate"
+PKI = "/etc/pki/qemu"
+PKI_MIGRATE = "/etc/pki/libvirt-migrate"
 CERTIFICATES = ("ca-cert.pem", "server-cert.pem", "server-key.pem", "client-cert.pem", "client-key.pem")
 Said = tuple[str, str, str, str]
 """A finding as the tuple (level, topic, text, path). `path` is "" if the finding is not about a file."""
@@ -50,7 +51,8 @@ def _check_daemon_paths(settings: Settings) -> Iterator[Said]:
 
 
 def _daemon_path_problems(settings: Settings) -> Iterator[tuple[str, str, str]]:
-    state, run = settings.paths.state, settings.paths.run
+    state = settings.paths.state
+    run = settings.paths.run
     why = trust.why_untrusted(state)
     if why is not None:
         yield ERROR, state, why
@@ -81,11 +83,14 @@ def _daemon_path_problems(settings: Settings) -> Iterator[tuple[str, str, str]]:
 def _check_ring_encryption(settings: Settings, document: Document) -> Iterator[Said]:
     """Check that the ring is encrypted. A cluster with VMs requires encryption, because VM definitions are sent over the ring
     and contain console passwords."""
-    path, transport = settings.cluster.corosync_conf, document.get("totem.transport") or "knet"
+    path = settings.cluster.corosync_conf
+    transport = document.get("totem.transport") or "knet"
     cipher, digest = crypto(document)
-    level, crossing = ERROR, "console passwords of VMs are sent over the ring"
+    level = ERROR
+    crossing = "console passwords of VMs are sent over the ring"
     if settings.vms.uri is None:
-        level, crossing = WARNING, "any host on its network can stop the cluster"
+        level = WARNING
+        crossing = "any host on its network can stop the cluster"
     if transport != "knet":
         yield level, "ring", f"transport {transport} cannot encrypt, and {crossing}: write transport: knet", path
     elif cipher == "none" or digest == "none":

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.cli.common import tls
 from corolistener.core.model.mirrors import MIRRORS_MOST
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
@@ -114,7 +114,8 @@ def refuse_taken(settings: Settings, document: Document) -> None:
 
 def find_silent_ring_ports(document: Document, facts: Facts) -> dict[tuple[NodeId, int], str]:
     """Return the ring's UDP ports that do not answer, by node and link. Empty if the local corosync is not running."""
-    ports, found = ring_ports(document), dict[tuple[NodeId, int], str]()
+    ports = ring_ports(document)
+    found = dict[tuple[NodeId, int], str]()
     with contextlib.suppress(EffectError):
         for number, link in find_silent_links():
             if (node := facts.node(number)) is not None and link < len(node.addresses):

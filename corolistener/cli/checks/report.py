@@ -8,7 +8,7 @@ import msgspec
 
 from corolistener.answers.changes import Checked
 from corolistener.cli.checks.findings import ERROR, UNCHECKED, Finding, run_with_timeout
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import connect_admin
 from corolistener.core.model import findings
 from corolistener.core.model.findings import NodeFinding

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
-from corolistener.cli.checks.patience import local_timeout_s, remote_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s, remote_timeout_s
 from corolistener.core.fencing import kinds
 from corolistener.core.model import overlap
 from corolistener.core.protocol import commands
@@ -95,7 +95,8 @@ def check_config_versions(found: Found) -> Iterator[Finding]:
     if len(set(running.values())) > 1:
         yield Finding(ERROR, "versions", f"the nodes run with different versions of corosync.conf: {told}")
         return
-    version, path = next(iter(running.values()), None), found.settings.cluster.corosync_conf
+    version = next(iter(running.values()), None)
+    path = found.settings.cluster.corosync_conf
     if found.facts is not None and version not in (None, found.facts.config_version):
         text = f"corosync runs with version {version}, the file is version {found.facts.config_version}"
         yield Finding(WARNING, "versions", f"{text}: `{commands.config_push_command(path)}` applies it", path)
@@ -163,7 +164,9 @@ def check_lease_times(found: Found) -> Iterator[Finding]:
     token, consensus, source = corosync_timers(found)
     if not token:
         return
-    settings, fencing, device = found.settings, found.settings.fencing, _quorum_device_delay_ms(found)
+    settings = found.settings
+    fencing = found.settings.fencing
+    device = _quorum_device_delay_ms(found)
     try:
         timing = settings.derive_timing(token, consensus, device)
     except ConfigError as error:

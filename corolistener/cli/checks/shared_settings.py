@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import connect_to_read
 from corolistener.errors import CorolistenerError
 from corolistener.settings.schema import PATH
@@ -18,7 +18,8 @@ LEVELS = {"overrides": OK, "away": OK, "restart": WARNING, "behind": WARNING}
 
 def check_versions_and_overrides(found: Found) -> Iterator[Finding]:
     """Report this node's files, and what the members have reported. Another check reports a daemon that does not answer."""
-    settings, shared = found.settings, found.settings.shared
+    settings = found.settings
+    shared = found.settings.shared
     if shared.id.sha256:
         yield Finding(OK, TOPIC, f"version {shared.id.version} of the shared settings", shared.path)
         if os.stat(shared.path).st_mode & 0o077:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.effects.service.lockfiles import PREFIX
@@ -34,7 +34,8 @@ def check_integration(found: Found) -> Iterator[Finding]:
 
 
 def _check_relocation_settings(settings: Settings) -> Iterator[Finding]:
-    service, placed = settings.service, f'`placed = "{shipped_hook_path("placed")}"`'
+    service = settings.service
+    placed = f'`placed = "{shipped_hook_path("placed")}"`'
     if service.placed is None and service.relocate is None:
         mend = f"set {placed} in [service], and also `relocate` if VMmanager must choose the nodes"
         yield Finding(ERROR, TOPIC, f"both VMmanager and corolistener would relocate VMs: {mend}", settings.path)

@@ -8,17 +8,23 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import auto_shutdown, fencing, gaps, hidden_setting, host, locks, ownership
+from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
-from corolistener.cli.checks.patience import local_timeout_s
+from corolistener.cli.checks.time_limits import local_timeout_s
 from corolistener.cli.common import hook_age, libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
+from corolistener.core.model.config import ProofKind
+from corolistener.effects.fencing import watchdog_bmc as bmc
+from corolistener.effects.fencing import watchdog_sysfs as sysfs
+from corolistener.effects.fencing.watchdog_device import preferred_device_path
+from corolistener.effects.isolation import reconnection
 from corolistener.effects.vm.settings import QEMU, describe_missing_libvirt, has_libvirt, hypervisor_kind_of
 from corolistener.host import kernel, systemd
+from corolistener.host.hypervisor import libvirt_conf, migration_host
 from corolistener.host.local_node import find_own_node_id
 from corolistener.host.other_managers import find_rivals
 from corolistener.host.storage_probe import resolve_and_automount
-from corolistener.settings.schema import Settings
+from corolistener.settings.schema import Fencing, Settings
 from corolistener.text import vm_text
 
 HOOKS = "/etc/libvirt/hooks"
@@ -44,11 +50,11 @@ def build_checks(found: Found) -> list[Check]:
         Check("vms", _check_open_file_access),
         Check("vms", ownership.check_dynamic_ownership, libvirt_defaults.QEMU_CONF),
         Check("vms", _check_libvirt_guests, "systemd"),
-        Check("vms", auto_shutdown.check_settings, libvirt_defaults.QEMU_CONF),
-        Check("vms", hidden_setting.check_migration_host, libvirt_defaults.QEMU_CONF),
+        Check("vms", check_settings, libvirt_defaults.QEMU_CONF),
+        Check("vms", check_migration_host, libvirt_defaults.QEMU_CONF),
         Check("vms", _check_other_vm_managers),
         Check("vms", fencing.check_watchdog, "the watchdog's driver"),
-        Check("vms", gaps.check_weak_proofs, "the kernel"),
+        Check("vms", check_weak_proofs, "the kernel"),
         Check("vms", _check_hosts_have_agents, "the resolver"),
         Check("vms", check_vm_requirements),
         Check(
@@ -154,7 +160,8 @@ def _check_libvirt_hook(found: Found) -> Iterator[Finding]:
 
     libvirt looks for hooks only at startup.
     """
-    hook, kind = libvirt_hook_path(found.settings), hypervisor_kind_of(found.settings.vms.uri)
+    hook = libvirt_hook_path(found.settings)
+    kind = hypervisor_kind_of(found.settings.vms.uri)
     if not os.access(hook, os.X_OK):
         harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"
@@ -213,3 +220,60 @@ def _check_hosts_have_agents(found: Found) -> Iterator[Finding]:
 def _is_timeout_a_proof(found: Found) -> bool:
     figures = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
     return figures is not None and figures["failover_ms"] is not None
+
+
+# -- Checks that libvirt leaves the VMs to the cluster when the host shuts down.
+
+
+SETTINGS = ("auto_shutdown_try_save", "auto_shutdown_try_shutdown", "auto_shutdown_poweroff")
+"""They act on logind's announcement, before systemd stops the daemon. The end of a VM then looks like its user's wish."""
+
+
+def check_settings(found: Found) -> Iterator[Finding]:
+    """Warn of each such setting that is on. A managed VM can be persistent or transient, so every scope counts."""
+    if hypervisor_kind_of(found.settings.vms.uri) is not QEMU:
+        return
+    for name in SETTINGS:
+        scope = libvirt_conf.read_string(libvirt_defaults.QEMU_CONF, name)
+        if scope not in ("", "none"):
+            harm = "libvirt stops VMs at a shutdown of this host before they can migrate, and they stay off"
+            text = f'with {name} = "{scope}", {harm}: remove that line, and restart libvirt'
+            yield Finding(WARNING, "vms", text, libvirt_defaults.QEMU_CONF)
+
+
+# -- Checks that our line in qemu.conf hides no setting of the user's.
+
+
+def check_migration_host(_: Found) -> Iterator[Finding]:
+    """Warn if the user has appended a `migration_host` after the setup."""
+    if migration_host.is_ours() and migration_host.hides_users_value():
+        harm = "libvirt ignores your migration_host, because corolistener's comes first"
+        mend = "`corolistener config keygen --tls` removes corolistener's"
+        yield Finding(WARNING, "vms", f"{harm}: {mend}", str(migration_host.CONF))
+
+
+# -- Warns of this host's settings that weaken a proof (limits.md#what-can-lose-data-or-run-a-vm-twice).
+#
+# The VMs do fail over. So the warnings have no code, and cause no mail, and no `no` of `plan`.
+
+
+def check_weak_proofs(found: Found) -> Iterator[Finding]:
+    """Yield one warning for each such setting."""
+    fencing = found.settings.fencing
+    if ProofKind.SUSPEND in fencing.proofs:
+        text = "with the proof `suspend`, a VM runs twice if a lost node fails to suspend it"
+        yield Finding(WARNING, "vms", f"{text}: set up a watchdog or fence agents, and remove it from fencing.proofs")
+    if _uses_ipmi_watchdog(fencing) and not bmc.can_be_asked():
+        text = "the BMC cannot be asked whether its watchdog is armed, so a VM could run twice"
+        yield Finding(WARNING, "vms", f"{text}: run `modprobe ipmi_devintf`, and list that module in /etc/modules-load.d")
+    if reconnection.LockRecovery(found.settings.paths.run).is_enabled_by_others():
+        text = "a VM's old writes can land on NFS after its failover: write N to this file, and remove the option of the module"
+        yield Finding(WARNING, "locks", text, str(reconnection.RECOVER))
+
+
+def _uses_ipmi_watchdog(fencing: Fencing) -> bool:
+    """ipmi_watchdog works only as /dev/watchdog, and has no identity in sysfs."""
+    device = preferred_device_path(fencing.watchdog_device, fencing.watchdog_module)
+    if fencing.watchdog == "off" or not bmc.PARAMETERS.exists() or not os.path.exists(device):
+        return False
+    return os.stat(device).st_rdev == sysfs.FIRST and not sysfs.read_attribute(sysfs.FIRST, "identity")

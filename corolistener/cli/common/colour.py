@@ -3,7 +3,9 @@
 import os
 import sys
 
-RED, GREEN, YELLOW = 31, 32, 33
+RED = 31
+GREEN = 32
+YELLOW = 33
 ESCAPE = "\ud81b\033"
 """An ESC that the filter in `printing` lets pass. No decoded text contains the surrogate before it."""
 

@@ -22,7 +22,8 @@ PATIENCE_S = 2.0
 QUICK_S = 0.5
 """Seconds to wait for the daemon's preformatted node table before falling back to a normal status request."""
 REQUEST = b'\0\0\0\x2e{"id":1,"verb":"status","args":{"table":true}}'
-HEAD, TAIL = b'{"id":1,"ok":{"table":"', b'"}}'
+HEAD = b'{"id":1,"ok":{"table":"'
+TAIL = b'"}}'
 """The encoded request for the preformatted node table. HEAD and TAIL are the bytes that surround the table in the daemon's
 answer. A test checks that these constants match wire/control."""
 PIECE = 1 << 16
@@ -33,7 +34,9 @@ def parse_options(words: list[str]) -> tuple[bool, str | None] | None:
 
     Return None if there are other arguments. The caller must then use argparse.
     """
-    as_json, config, rest = False, None, list(words)
+    as_json = False
+    config = None
+    rest = list(words)
     while rest:
         word = rest.pop(0)
         if word == "--json":

@@ -215,7 +215,9 @@ OBJECTS: dict[str, type] = {
 }
 """The objects that appear in the output of several commands, by their names in the manual page."""
 
-OBJECT, ARRAY, LINES = "One object.", "An array of objects.", "One object on each line."
+OBJECT = "One object."
+ARRAY = "An array of objects."
+LINES = "One object on each line."
 OUTPUTS: dict[str, tuple[type, str]] = {
     "-l": (Listing, f"{OBJECT} If the data comes from corosync, values that corosync does not provide are null."),
     "status": (Diagnosed, OBJECT),

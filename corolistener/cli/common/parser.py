@@ -18,7 +18,8 @@ from corolistener.cli.common.run_directory import PATH
 from corolistener.settings.words import means_no_value, parse_duration, parse_list
 from corolistener.wire import redact
 
-EX_USAGE, EX_CONFIG = 2, 78
+EX_USAGE = 2
+EX_CONFIG = 78
 PROGRAM = "corolistener"
 EXAMPLES = "examples:"
 CONFIG = "--config"

@@ -27,7 +27,8 @@ class _Filter:
 @contextlib.contextmanager
 def filtered_output() -> Iterator[None]:
     """Filter stdout and stderr."""
-    out, err = cast(TextIO, _Filter(sys.stdout)), cast(TextIO, _Filter(sys.stderr))
+    out = cast(TextIO, _Filter(sys.stdout))
+    err = cast(TextIO, _Filter(sys.stderr))
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         yield
 

@@ -22,7 +22,8 @@ def read_from_settings(config: str | None) -> str:
     """
     path = config or PATH
     try:
-        look, data = posix.stat(path), b""
+        look = posix.stat(path)
+        data = b""
         if look.st_mode >> 12 == 0o10 and look.st_size <= PLAIN_MOST:  # a regular file
             with open(path, "rb") as file:
                 data = file.read(PLAIN_MOST)

@@ -16,7 +16,7 @@ from corolistener.answers.status import Status
 from corolistener.answers.vms import Forecast, UnprotectedRow, Vm, Vms
 from corolistener.cli.common.parser import complain, did_you_mean
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
-from corolistener.core.model.closed import REMEDIES, WORDS
+from corolistener.core.model.ineligibility import REMEDIES, WORDS
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import saved, words

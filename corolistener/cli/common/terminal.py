@@ -16,7 +16,8 @@ from corolistener.wire import redact
 from corolistener.wire.control.arguments import replace_control_characters
 
 MAIL_COLUMNS = 78
-BAR_MOST, BAR_SHARE = 24, 5
+BAR_MOST = 24
+BAR_SHARE = 5
 """A bar has at most BAR_MOST columns, and at most one in BAR_SHARE columns of the terminal."""
 
 
@@ -50,13 +51,17 @@ class Bar:
     """A progress bar with the elapsed time and a line of text. It is redrawn in place until `close` removes it."""
 
     def __init__(self) -> None:
-        self._began, self._line, self._console = time.monotonic(), "", make_console()
+        self._began = time.monotonic()
+        self._line = ""
+        self._console = make_console()
         self._share: float | None = None
         self._live = Live(self, console=self._console, transient=True, redirect_stdout=False, redirect_stderr=False)
 
     def show(self, line: str, share: float | None) -> None:
         """`share` is the part of the work that is done, from 0 to 1. With None, the bar only shows activity."""
-        self._line, self._share = line, share and min(share, 0.99)  # the work is done only when the bar is gone
+        self._line = line
+        # the work is done only when the bar is gone
+        self._share = share and min(share, 0.99)
         if not self._live.is_started:
             self._live.start()
             self._console.show_cursor()  # a signal that ends the program would leave it hidden
@@ -66,7 +71,8 @@ class Bar:
         self._live.stop()
 
     def __rich__(self) -> RenderableType:
-        share, seconds = self._share, int(time.monotonic() - self._began)
+        share = self._share
+        seconds = int(time.monotonic() - self._began)
         width = max(3, min(BAR_MOST, self._console.width // BAR_SHARE))
         row = Table.grid(padding=(0, 1))
         row.add_column(width=width)

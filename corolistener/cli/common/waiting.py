@@ -161,7 +161,8 @@ def poll_until_done(timeout_s: float, look: Callable[[], Seen], hint: str) -> in
 
     Unlike `wait`, this does not connect to the daemon. Exceptions from `look` propagate to the caller.
     """
-    ends, progress = time.monotonic() + timeout_s, Progress()
+    ends = time.monotonic() + timeout_s
+    progress = Progress()
     try:
         while True:
             seen = look()
@@ -230,4 +231,5 @@ class Progress:
             self._bar.close()
         if self._draws and self.last:
             print(replace_control_characters(self.last), flush=True)
-        self._bar, self.last = None, ""
+        self._bar = None
+        self.last = ""

@@ -82,6 +82,7 @@ def _print_page(out: str, err: str, as_json: bool, first: bool) -> None:
     if as_json:
         out = out and json.dumps(json.loads(out)) + "\n"
     else:
-        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", file=unfiltered_stream(sys.stdout), flush=True)
+        gap = "" if first else "\n"
+        print(CLEAR if sys.stdout.isatty() else gap, end="", file=unfiltered_stream(sys.stdout), flush=True)
     print(err, end="", file=sys.stderr, flush=True)
     print(out, end="", flush=True)

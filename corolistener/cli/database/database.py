@@ -13,7 +13,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
 from corolistener.core.model.sizes import format_bytes
 from corolistener.errors import RequestRefused
-from corolistener.integrations.postgresql import kept
+from corolistener.integrations.postgresql import replaced_data
 from corolistener.integrations.postgresql.contract import Failure
 from corolistener.integrations.postgresql.directory import Directory
 from corolistener.text import database_text, render, vm_text
@@ -117,7 +117,7 @@ def _run_kept(args: argparse.Namespace) -> int:
         raise RequestRefused("not-used", NOT_USED)
     data = Directory(directory)
     with data.as_owner():
-        sets = {each.name: each for each in kept.list_backups(data)}
+        sets = {each.name: each for each in replaced_data.list_backups(data)}
         if args.remove is None:
             rows = [_kept_data_row(each) for each in sets.values()]
             print(
@@ -132,6 +132,6 @@ def _run_kept(args: argparse.Namespace) -> int:
     return 0
 
 
-def _kept_data_row(each: kept.Kept) -> tuple[str, ...]:
+def _kept_data_row(each: replaced_data.Kept) -> tuple[str, ...]:
     commits = "unknown" if each.transactions is None else str(each.transactions)
-    return each.name, commits, format_bytes(kept.total_file_bytes(each.path)), each.path, each.why
+    return each.name, commits, format_bytes(replaced_data.total_file_bytes(each.path)), each.path, each.why

@@ -48,7 +48,8 @@ def run(args: argparse.Namespace) -> int:
     data = _resolve_data_directory(args, settings)
     password = hmac.digest(keys.load_key(steps.key_paths(settings)), b"corolistener database password", "sha256").hex()
     with data.as_owner():
-        addresses, joins = [node["ip"] for node in status["nodes"]], _must_replace_local_data(data, status, args.replace)
+        addresses = [node["ip"] for node in status["nodes"]]
+        joins = _must_replace_local_data(data, status, args.replace)
         wanted = provision.Wanted(password, addresses, joins, _synchronous_standby_names(args, status))
         plan = provision.plan_steps(data, wanted)
     ours = _settings_steps(settings, data)
@@ -76,7 +77,8 @@ def _resolve_data_directory(args: argparse.Namespace, settings: Settings) -> Dir
     if not data.version and not data.debian_config_directory() and not given.directory:
         raise RequestRefused("refused", f"{data.path} is not a data directory of PostgreSQL: pg_createcluster makes one")
     if given.directory:
-        data.unit, data.port = given.unit or "", str(given.port)
+        data.unit = given.unit or ""
+        data.port = str(given.port)
     else:
         data.unit = given.unit or _debian_unit_name(data)
         with data.as_owner():
@@ -107,7 +109,8 @@ def _find_only_debian_cluster() -> str:
 def _must_replace_local_data(data: Directory, status: Status, replace: bool) -> bool:
     """Return whether the local database must give way to the cluster's. Raises RequestRefused if it has tables,
     unless the user wants to `replace` it."""
-    database, system = status["database"], data.system_identifier()
+    database = status["database"]
+    system = data.system_identifier()
     if database is None or not system or data.has_marker("rewinding"):
         return False
     others = {it["system"]: it["empty"] for it in database["replicas"] if it["system"] and it["node"] != status["node"]["id"]}

@@ -330,7 +330,7 @@ def _unknown_fact_notes(
     ):
         yield f"{vm_text.node_name(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
-        least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)
+        least = f"; other nodes have counted {lost.counted}" if lost.counted else ""
         for node in lost.uncounted:
             yield f"{vm_text.node_name(names, node)} has not counted the transactions that only its database had{least}"
 
@@ -360,7 +360,9 @@ def _main_events(incident: Incident, steps: list[Step], names: dict[int, str]) -
     """Yield (time in ms, description) for each main event of the incident."""
     witnesses = {event_key(each.row): each for each in incident.witnesses}
     for ms, row in steps:
-        code, fields, who = row["code"], row["fields"], vm_text.node_name(names, row["node"])
+        code = row["code"]
+        fields = row["fields"]
+        who = vm_text.node_name(names, row["node"])
         if (mark := witnesses.get(event_key(row))) is not None:
             yield from ((ms, text) for text in _describe_mark(mark, names))
         elif code == MANAGER and fields == {"node": str(row["node"]), "serves": "True"}:

@@ -109,7 +109,9 @@ class Stores:
         place = settings.event_store_location()
         if place is None:
             raise ConfigError(*settings.file_and_line_of("store.url"), 'the store is switched off: [store] url = "off"')
-        self.place, self._cluster, self._conf = place, settings.cluster, Path(settings.cluster.corosync_conf)
+        self.place = place
+        self._cluster = settings.cluster
+        self._conf = Path(settings.cluster.corosync_conf)
         try:
             nodes = read_facts(parse(files.read_limited(self._conf, TEXT_MOST)[0], str(self._conf))).nodes
         except (CorolistenerError, OSError):

@@ -34,7 +34,8 @@ def add_option(parser: argparse.ArgumentParser, name: str, words: str, parse: Ca
 
 def parse_time(text: str, now: datetime | None = None) -> datetime:
     """Return the time in UTC that `text` names. Raises ArgumentTypeError."""
-    words, now = " ".join(text.split()), now or datetime.now(UTC)
+    words = " ".join(text.split())
+    now = now or datetime.now(UTC)
     for form in (_parse_iso, _parse_relative, _parse_calendar) if len(words) <= LENGTH_MOST else ():
         with suppress(ValueError, OverflowError, LookupError, OSError):
             return form(words, now).astimezone(UTC)

@@ -94,7 +94,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _explain_master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
-    status, names, nodes = facts.cluster, vm_text.node_names(facts.nodes), {node["id"]: node for node in facts.nodes}
+    status = facts.cluster
+    names = vm_text.node_names(facts.nodes)
+    nodes = {node["id"]: node for node in facts.nodes}
     master = nodes.get(status["master"] or 0)
     if not status["quorate"]:
         yield render.NO_QUORUM
@@ -134,7 +136,8 @@ def _why_not_master(node: NodeFacts, master: NodeFacts | None, names: dict[int, 
 
 
 def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
-    found, names = facts.vm, vm_text.node_names(facts.nodes)
+    found = facts.vm
+    names = vm_text.node_names(facts.nodes)
     if found is None:
         raise RequestRefused("unknown-vm", f"no managed VM was named {args.name!r} at that time")
     if args.decision:
@@ -153,7 +156,8 @@ def _explain_vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     elif found["why"] == "no-proof" and not facts.alone:
         yield why_text.fence_confirm_advice(found["node"], names)
     yield from why_past.explain_last_placement(args.config, args.at, found)
-    needs, history = commands.vm_command("show", found["name"]), commands.vm_events_command(found["name"])
+    needs = commands.vm_command("show", found["name"])
+    history = commands.vm_events_command(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
 
 
@@ -184,7 +188,8 @@ def _explain_other_hosts(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> 
 
 def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     asked = session.match_node(args.name, [(each["id"], each["name"]) for each in facts.nodes])
-    node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.node_names(facts.nodes)[asked]
+    node = next(each for each in facts.nodes if each["id"] == asked)
+    name = vm_text.node_names(facts.nodes)[asked]
     left = [each for each in facts.unprotected if each["node"] == asked]
     unprotected = vm_text.unprotected_lines(left, vm_text.node_names(facts.nodes))
     if missing := why_text.explain_absence(node):
@@ -220,7 +225,8 @@ def _explain_node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
 
 
 def _storage_failure_lines(facts: Facts, node: int) -> Iterator[str]:
-    health, names = facts.cluster["health"], vm_text.node_names(facts.nodes)
+    health = facts.cluster["health"]
+    names = vm_text.node_names(facts.nodes)
     yield from (
         f"the storage {health_text.describe_failed_storage(each, names)}" for each in health["storages"] if each["node"] == node
     )

@@ -73,7 +73,8 @@ def explain_last_master_change(config: str | None, until: datetime | None, maste
     rows, names = _fetch_events(config, Wanted(until=until, codes=("master",)), everywhere=False) or ([], {})
     at = max((at for at, each in enumerate(rows) if each["fields"]["node"] != str(master)), default=len(rows))
     if at + 1 < len(rows):
-        former, seen = vm_text.node_name(names, rows[at]["fields"]["node"]), rows[at + 1]
+        former = vm_text.node_name(names, rows[at]["fields"]["node"])
+        seen = rows[at + 1]
         yield (
             f"previously, {former} was master; "
             f"{vm_text.node_name(names, seen['node'])} saw the change at {format_time(seen['time'])}"
@@ -94,7 +95,8 @@ def explain_last_placement(config: str | None, until: datetime | None, vm: Vm) -
     if not rows:
         yield "no reachable node has a record of the decision that placed this VM"
         return
-    last, to = rows[-1], vm_text.node_name(names, node)
+    last = rows[-1]
+    to = vm_text.node_name(names, node)
     step = {each["code"]: each["fields"] for each in rows if (each["boot"], each["boot_ms"]) == (last["boot"], last["boot_ms"])}
     choice, placed, moves = (step.get(code, {}) for code in DECISIONS)
     begin = (

@@ -120,7 +120,8 @@ def run_hook(args: argparse.Namespace) -> int:
         print(f"standard input: {stdin}", end="")
         return 0
     # Run the hook directly, bypassing effects/service/service, so that the operator sees live output and can use Ctrl-C.
-    words, environment = (hook.program, verb), programs.ENVIRONMENT | variables
+    words = (hook.program, verb)
+    environment = programs.ENVIRONMENT | variables
     try:
         code = subprocess.run(words, input=stdin.encode(), env=environment, cwd="/", timeout=limit_s, check=False).returncode
     except OSError as error:

@@ -52,9 +52,11 @@ def run(args: argparse.Namespace) -> int:
     """
     if "perform" in args:
         return int(args.perform(args))
-    directory, settings = Path(args.directory), session.load_settings(args.config)
+    directory = Path(args.directory)
+    settings = session.load_settings(args.config)
     if args.action == "status":
-        wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
+        wanted = render_libvirt_hook(settings)
+        place = directory / hypervisor_kind_of(settings.vms.uri).hook
         found = _read_installed_hook(place)
         if found == wanted and not os.access(place, os.X_OK):
             print(f"{place}: not executable, so libvirt ignores it: `corolistener hooks install`")
@@ -109,7 +111,8 @@ def install_libvirt_hook(settings: Settings, directory: Path) -> bool:
     Return True if no executable hook existed before. libvirt must then be restarted, because libvirt looks for hooks
     only at startup.
     """
-    wanted, place = render_libvirt_hook(settings), directory / hypervisor_kind_of(settings.vms.uri).hook
+    wanted = render_libvirt_hook(settings)
+    place = directory / hypervisor_kind_of(settings.vms.uri).hook
     found = _read_installed_hook(place)
     require_installable(settings.vms.uri, directory)
     is_executable = os.access(place, os.X_OK)  # libvirt ignores any other file

@@ -159,7 +159,8 @@ def allowed_hosts(listed: list[dict[str, str]], members: list[dict[str, Any]]) -
     for member in members:
         same = _find_manager_node(listed, member)
         if same and same.get("active") != "off" and same.get("disabled") != "on":
-            vms, limit = same.get("countvm", ""), same.get("maxvmcount", "")
+            vms = same.get("countvm", "")
+            limit = same.get("maxvmcount", "")
             found.append(Host(member["id"], int(vms) if vms.isdecimal() else 0, int(limit) if limit.isdecimal() else None))
     return found
 
@@ -196,7 +197,8 @@ def _correct_placements(args: argparse.Namespace) -> int:
         known = (vm for vm in call_mgrctl(mgrctl, "vm") if vm.get("name") in wanted)
         return [vm for vm in known if vm.get("hostnode", "") not in map(wanted[vm["name"]].get, ("id", "name"))]
 
-    wrong, refusals = fetch_misplaced_vms(), dict[str, str]()
+    wrong = fetch_misplaced_vms()
+    refusals = dict[str, str]()
     for vm in wrong:
         name = vm["name"]
         if not wanted[name]:

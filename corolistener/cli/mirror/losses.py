@@ -25,7 +25,7 @@ def discard_warnings(mirror: MirroredDisk, node: int, names: dict[int, str]) -> 
 
 
 def recovery_warnings(status: Status, without: Collection[int]) -> Iterator[str]:
-    """Yield a line for each mirror that has a copy on these nodes. The cases are those of core/mirrors/deciding."""
+    """Yield a line for each mirror that has a copy on these nodes. The cases are those of core/mirrors/row_changes."""
     names = vm_text.node_names(status["nodes"])
     for mirror in status.get("mirrors", ()):
         staying, going = sorted(mirror["copies"], key=lambda each: each["node"] in without)

@@ -52,7 +52,8 @@ def _send_test_message(config: str | None, only: str | None) -> int:
     channels = [each for each in settings.configured_channels() if only in (None, each)]
     if not channels:
         raise RequestRefused("bad-request", f"no receiver is set: set {only or 'mail or webhook'} in [notify]")
-    status, name = 0, f"test.{int(time.time())}.{secrets.token_hex(4)}"
+    status = 0
+    name = f"test.{int(time.time())}.{secrets.token_hex(4)}"
     for channel in channels:
         outcome = receivers.deliver(channel, settings, texts.build_message(Job(channel, texts.TEST, (), name), config))
         if outcome.why:

@@ -23,7 +23,8 @@ from corolistener.wire.notices import MAIL, Outcome
 
 LIMIT_S = 30.0
 """The time for one delivery. It also bounds the resolver, and a receiver that answers byte by byte."""
-SMTP_PORT, SMTPS_PORT = 25, 465
+SMTP_PORT = 25
+SMTPS_PORT = 465
 CHAT_MOST = 1900
 """The length of the key `text`. Discord accepts 2000 characters."""
 INERT = str.maketrans({"`": "'", "<": "\u2039", "@": "@\u200b"})
@@ -35,13 +36,14 @@ def deliver(channel: str, settings: Notify, message: Message) -> Outcome:
     """Make one attempt, of at most LIMIT_S."""
     send, server = (_send_mail, f"{settings.smtp_server}: ") if channel == MAIL else (_post_to_webhook, "")
     try:
-        delivered, why = True, start_thread(lambda: send(settings, message)).result(LIMIT_S)
+        delivered = True
+        why = start_thread(lambda: send(settings, message)).result(LIMIT_S)
     except (OSError, EffectError, http.client.HTTPException, ValueError) as error:
         advice = "; start a mail server there, or set [notify] smtp_server"
-        delivered, why = (
-            False,
-            _describe_error(error) + advice * (channel == MAIL and isinstance(error, ConnectionRefusedError)),
-        )
+        delivered = False
+        why = _describe_error(error)
+        if channel == MAIL and isinstance(error, ConnectionRefusedError):
+            why += advice
     for secret in filter(None, (settings.smtp_password, urlsplit(settings.webhook or "").hostname if not server else "")):
         why = why.replace(secret, "...")
     return Outcome(delivered, why and replace_control_characters(server + why)[:WHY_MOST])
@@ -92,8 +94,10 @@ def _make_tls_context(settings: Notify) -> ssl.SSLContext:
 
 def _send_mail(settings: Notify, message: Message) -> str:
     """Send the mail. Return which recipients were refused, if others were accepted."""
-    parts, own = urlsplit(f"//{settings.smtp_server}"), _own_host_name()
-    host, port = parts.hostname or "", parts.port or SMTP_PORT
+    parts = urlsplit(f"//{settings.smtp_server}")
+    own = _own_host_name()
+    host = parts.hostname or ""
+    port = parts.port or SMTP_PORT
     tls = settings.smtp_tls and (bool(settings.smtp_user) or port == SMTPS_PORT or not _is_local(host))
     sender = settings.mail_from or f"corolistener@{own}"
     if tls and port == SMTPS_PORT:
@@ -128,7 +132,9 @@ def _is_local(host: str) -> bool:
 
 def _build_email(message: Message, sender: str, recipients: tuple[str, ...]) -> bytes:
     letter = EmailMessage(SMTP)
-    letter["From"], letter["To"], letter["Date"] = sender, ", ".join(recipients), formatdate(localtime=True)
+    letter["From"] = sender
+    letter["To"] = ", ".join(recipients)
+    letter["Date"] = formatdate(localtime=True)
     # The library decodes "=?...?=" in a value, and the decoded text could have a line break.
     letter["Subject"] = message.subject.replace("=?", "= ?")
     letter["Message-ID"] = f"<{message.id}@corolistener.invalid>"
@@ -140,7 +146,8 @@ def _build_email(message: Message, sender: str, recipients: tuple[str, ...]) -> 
 def _post_to_webhook(settings: Notify, message: Message) -> str:
     """Post the JSON. http.client follows no redirect and uses no proxy."""
     parts = urlsplit(settings.webhook or "")
-    host, timeout = parts.hostname or "", 2 * LIMIT_S
+    host = parts.hostname or ""
+    timeout = 2 * LIMIT_S
     if parts.scheme == "https":
         server: http.client.HTTPConnection
         server = http.client.HTTPSConnection(host, parts.port or 443, timeout=timeout, context=_make_tls_context(settings))
@@ -153,9 +160,9 @@ def _post_to_webhook(settings: Notify, message: Message) -> str:
     text = truncate_with_note(f"{message.subject}\n\n{message.body}".translate(INERT), CHAT_MOST)
     content = json.dumps({"text": f"```\n{text.strip()}\n```", **message._asdict()}).encode()
     with contextlib.closing(server):
-        server.request("POST", (parts.path or "/") + f"?{parts.query}" * bool(parts.query), content, headers)
+        server.request("POST", (parts.path or "/") + (f"?{parts.query}" if parts.query else ""), content, headers)
         status = server.getresponse().status
     if not 200 <= status < 300:
-        redirect = "; redirects are not followed, so set the final URL" * (300 <= status < 400)
+        redirect = "; redirects are not followed, so set the final URL" if 300 <= status < 400 else ""
         raise EffectError("notify", f"the receiver answers with HTTP status {status}{redirect}")
     return ""

@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from corolistener.answers.vms import Vms
 from corolistener.cli.common import session
 from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.diagnosis.debounce import Key
 from corolistener.diagnosis.digest import current_problem_lines, problem_key_lines, subject_line
-from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import fetch_diagnosis
 from corolistener.diagnosis.vms import unknown_vm_lines
 from corolistener.errors import CorolistenerError
@@ -29,9 +30,11 @@ ALARMS = (OPEN, NO_QUORUM, VMS_WAIT, REPLICATION, PROBLEM)
 """These topics ask a person to act, so they begin with the cause and its remedy."""
 DETAILS_S = 15.0
 NAME_S = 2.0
-INCIDENTS_MOST, VMS_MOST = 3, 50
+INCIDENTS_MOST = 3
+VMS_MOST = 50
 """The numbers of incidents and VMs that one notification describes in full."""
-SUBJECT_MOST, BODY_MOST = 200, 200_000
+SUBJECT_MOST = 200
+BODY_MOST = 200_000
 
 
 class Message(NamedTuple):
@@ -49,7 +52,8 @@ def build_message(job: Job, config: str | None) -> Message:
     """Return the notification for a job. Takes at most DETAILS_S and NAME_S."""
     node = replace_control_characters(socket.gethostname())
     brief, details, command = _topic_parts(job, node)
-    problems, end = start_thread(lambda: _fetch_problem_lines(config)), time.monotonic() + DETAILS_S
+    problems = start_thread(lambda: _fetch_problem_lines(config))
+    end = time.monotonic() + DETAILS_S
     try:
         subject, *lines = start_thread(lambda: list(details(config, job.subjects))).result(DETAILS_S)
     except Exception as error:  # noqa: BLE001 - no error in the details may cost the notification
@@ -103,7 +107,8 @@ def _topic_parts(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequen
 
     The function yields a better subject or '', and then the lines of the body.
     """
-    names, count = vm_text.join_words(job.subjects, 3), len(job.subjects)
+    names = vm_text.join_words(job.subjects, 3)
+    count = len(job.subjects)
     codes = vm_text.join_words(sorted({Key.parse(each).code for each in job.subjects}), 3)
     kinds = {
         OVER: (
@@ -127,7 +132,7 @@ def _test_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
 
 def _incident_details(config: str | None, ids: Sequence[str]) -> Iterator[str]:
     headings, reports = incident.describe_incidents(Stores(session.load_settings(config)), ids, INCIDENTS_MOST)
-    yield headings[-1] + f"; and {len(headings) - 1} more" * (len(headings) > 1)
+    yield headings[-1] + (f"; and {len(headings) - 1} more" if len(headings) > 1 else "")
     if len(headings) > 1:
         yield from (*headings, "")
     for lines in reports:
@@ -137,7 +142,8 @@ def _incident_details(config: str | None, ids: Sequence[str]) -> Iterator[str]:
 def _no_quorum_details(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
     with session.open_reader(config) as daemon:
         status = daemon.status()
-    names, me = vm_text.node_names(status["nodes"]), status["node"]["id"]
+    names = vm_text.node_names(status["nodes"])
+    me = status["node"]["id"]
     here = [names[each["id"]] for each in status["nodes"] if each["member"] or each["id"] == me]
     if held := [names[node] for node in hold_text.held_nodes(status)]:
         yield f"error: no working daemon on {vm_text.join_words(held, 5)}; {hold_text.REPAIR}"
@@ -173,7 +179,8 @@ def _fetch_problem_lines(config: str | None) -> list[str]:
 def _waiting_vm_details(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
     shown = sorted(waiting)[:VMS_MOST]
     with session.open_reader(config) as daemon:
-        names, found = vm_text.node_names(daemon.status()["nodes"]), daemon.request("vms", {"names": shown})
+        names = vm_text.node_names(daemon.status()["nodes"])
+        found: Vms = daemon.request("vms", {"names": shown})
     yield ""
     rows = [
         (vm["name"], vm_text.node_name(names, vm["node"]), "; ".join(vm_text.describe_problems(vm, names)))

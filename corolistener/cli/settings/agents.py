@@ -16,7 +16,7 @@ from corolistener.coroconf.powerless import is_powerless
 from corolistener.effects.fencing import agent_facts
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.settings import editing, schema, showing
+from corolistener.settings import editing, redaction, schema
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Agent
 from corolistener.text import render
@@ -59,15 +59,16 @@ def _run_add(args: argparse.Namespace) -> int:
     given = {"timeout_s": args.timeout, "then": args.then, "group": args.group or None}
     given["options"] = _parse_agent_options(args.options) or None
     agent = {"nodes": nodes, "program": args.program} | {key: value for key, value in given.items() if value is not None}
-    made, names = _agent_from_table(agent), _fetch_nodelist_names(args.config)
+    made = _agent_from_table(agent)
+    names = _fetch_nodelist_names(args.config)
     remarks = agent_vetting.validate_agent(made, names)
 
     def with_agent_added(base: Version) -> str:
-        present = showing.fence_agents_in(base.tables)
+        present = redaction.fence_agents_in(base.tables)
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
     session.print_node_names(args.config, args.nodes)
-    changing.apply_edit(args.config, with_agent_added, [showing.AGENTS])
+    changing.apply_edit(args.config, with_agent_added, [redaction.AGENTS])
     for remark in (*remarks, *agent_vetting.reasons_not_used(made, session.load_settings(args.config), names)):
         complain(remark)
     print(f"`corolistener fence --test {commands.node_argument(nodes[0], names)}` tests the agent")
@@ -79,7 +80,7 @@ def _agent_from_table(table: dict[str, Any]) -> Agent:
     reading = schema.read_shared_alone(editing.with_agents("", [table]).encode(errors="replace"), "")
     for problem in reading.problems:
         raise RequestRefused("bad-request", problem.why)
-    agent: Agent = reading.build_array_of_tables(showing.AGENTS)[0]
+    agent: Agent = reading.build_array_of_tables(redaction.AGENTS)[0]
     return agent
 
 
@@ -114,7 +115,7 @@ def _parse_agent_options(words: list[str]) -> dict[str, Any]:
         if name in options:
             raise RequestRefused("bad-request", f"the option {name} is given twice")
         read = changing.read_indirect_value(name, given)
-        if read is None and showing.is_secret_option(name, given):
+        if read is None and redaction.is_secret_option(name, given):
             raise changing.exposed_secret_error(name)
         options[name] = read or {"true": True, "false": False}.get(given, given)
     return options
@@ -124,7 +125,7 @@ def _run_list(args: argparse.Namespace) -> int:
     """List the agents of this node's own file, which have no number, and then the shared agents."""
     session.warn_of_panic_if_running(args.config)
     shared_text = changing.read_version(args.config).text
-    shared = schema.read_shared_alone(shared_text.encode(), "").build_array_of_tables(showing.AGENTS)
+    shared = schema.read_shared_alone(shared_text.encode(), "").build_array_of_tables(redaction.AGENTS)
     settings = session.load_settings(args.config)
     own = settings.own_agents()
     numbered: list[tuple[int | None, Agent]] = [*((None, each) for each in own), *enumerate(shared, 1)]
@@ -136,7 +137,7 @@ def _run_list(args: argparse.Namespace) -> int:
             timeout_s=agent.timeout_s,
             then=agent.then,
             group=agent.group,
-            options=showing.mask_agent_options(dict(agent.options)),
+            options=redaction.mask_agent_options(dict(agent.options)),
         )
         for number, agent in numbered
     ]
@@ -159,17 +160,17 @@ def _agent_row(agent: ListedAgent, names: dict[str, str]) -> tuple[str, ...]:
 
 
 def _run_remove(args: argparse.Namespace) -> int:
-    listed = showing.fence_agents_in(changing.read_version(args.config).tables)
+    listed = redaction.fence_agents_in(changing.read_version(args.config).tables)
     if not 1 <= args.number <= len(listed):
         own = f"an agent without a number is in {changing.own_settings_path(args.config)}"
         raise RequestRefused("bad-request", f"`corolistener fence agent list` has no agent {args.number}; {own}")
     agent = listed[args.number - 1]  # a concurrent change may renumber the agents
 
     def with_agent_removed(base: Version) -> str:
-        return editing.with_agents(base.text, [each for each in showing.fence_agents_in(base.tables) if each != agent])
+        return editing.with_agents(base.text, [each for each in redaction.fence_agents_in(base.tables) if each != agent])
 
-    changing.apply_edit(args.config, with_agent_removed, [showing.AGENTS])
-    print(f"removed {showing.format_agent_line(agent)}")
+    changing.apply_edit(args.config, with_agent_removed, [redaction.AGENTS])
+    print(f"removed {redaction.format_agent_line(agent)}")
     if args.number < len(listed):
         complain(f"another agent has the number {args.number} now: see `corolistener fence agent list` before the next removal")
     return 0

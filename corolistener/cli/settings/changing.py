@@ -17,7 +17,8 @@ from corolistener.settings import schema, shared, toml_text
 from corolistener.settings.shared_store import SharedStore
 from corolistener.text import settings_text
 
-AGAIN_S, TRIES = 0.25, 40
+AGAIN_S = 0.25
+TRIES = 40
 SECRET_MOST = 4096
 
 

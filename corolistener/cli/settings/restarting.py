@@ -82,8 +82,10 @@ class _Cluster:
     """Asks the nodes, and compares the cluster with its state `before` the first restart."""
 
     def __init__(self, args: argparse.Namespace) -> None:
-        self._config, settings = args.config, session.load_settings(args.config)
-        conf, keys = Path(settings.cluster.corosync_conf), (Path(settings.cluster.key_file), AUTHKEY)
+        self._config = args.config
+        settings = session.load_settings(args.config)
+        conf = Path(settings.cluster.corosync_conf)
+        keys = (Path(settings.cluster.key_file), AUTHKEY)
         self._pull = pull.Pull(conf, keys, settings.cluster.pull_port)
         self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read_bytes())).nodes}
         self.before = self._fetch_diagnosis()

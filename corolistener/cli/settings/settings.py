@@ -19,7 +19,7 @@ from corolistener.cli.settings.changing import Version
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import text_files
-from corolistener.settings import editing, meanings, schema, shared, showing
+from corolistener.settings import editing, meanings, redaction, schema, shared
 from corolistener.settings.types import LOCAL, Kind
 from corolistener.settings.words import NONE, means_no_value
 from corolistener.text import settings_text
@@ -73,9 +73,10 @@ def _run_show(args: argparse.Namespace) -> int:
     found = changing.read_version(args.config, args.version)
     state = _fetch_settings_status(args.config) if args.version is None else None
     if args.json:
-        listed = showing.fence_agents_in(found.tables)
-        agents: list[object] = [each | {"options": showing.mask_agent_options(each.get("options", {}))} for each in listed]
-        values, nodes = showing.mask_secrets(showing.flatten_tables(found.tables)), state["nodes"] if state else []
+        listed = redaction.fence_agents_in(found.tables)
+        agents: list[object] = [each | {"options": redaction.mask_agent_options(each.get("options", {}))} for each in listed]
+        values = redaction.mask_secrets(redaction.flatten_tables(found.tables))
+        nodes = state["nodes"] if state else []
         shown = ShownSettings(version=found.id.version, origin=found.origin, values=values, agents=agents, nodes=nodes)
         print(json.dumps(shown, indent=2))
         return 0
@@ -103,22 +104,23 @@ def _fetch_settings_status(config: str | None) -> SharedSettings | None:
 
 def _lines_with_values(version: Version) -> list[tuple[str, object]]:
     """Return the line for each key and agent, with its real value. Two passwords have the same line."""
-    values = dict(sorted(showing.flatten_tables(version.tables).items()))
+    values = dict(sorted(redaction.flatten_tables(version.tables).items()))
     lines = [
-        (f"{key} = {showing.format_toml_value(shown)}", values[key]) for key, shown in showing.mask_secrets(values).items()
+        (f"{key} = {redaction.format_toml_value(shown)}", values[key]) for key, shown in redaction.mask_secrets(values).items()
     ]
-    return [*lines, *((showing.format_agent_line(agent), agent) for agent in showing.fence_agents_in(version.tables))]
+    return [*lines, *((redaction.format_agent_line(agent), agent) for agent in redaction.fence_agents_in(version.tables))]
 
 
 def _run_get(args: argparse.Namespace) -> int:
     _require_key_type(args.key)
     changing.read_version(args.config)  # a user who cannot read the shared settings would get the default
-    settings, (table, key) = session.load_settings(args.config), args.key.split(".")
+    settings = session.load_settings(args.config)
+    (table, key) = args.key.split(".")
     value = getattr(getattr(settings, table), key)
     if value is None:
         complain(f"{args.key} is not set")
         return 1
-    print(showing.format_unquoted(showing.mask_secrets({args.key: value})[args.key]), flush=True)
+    print(redaction.format_unquoted(redaction.mask_secrets({args.key: value})[args.key]), flush=True)
     if args.key in settings.shared.overridden:
         complain("{}:{} overrides the shared value".format(*settings.file_and_line_of(args.key)))
     return 0
@@ -128,9 +130,11 @@ def _run_diff(args: argparse.Namespace) -> int:
     present = changing.read_version(args.config)
     if args.other is None or re.fullmatch("[0-9]{1,15}", args.other):
         since = max(present.id.version - 1, 0) if args.other is None else int(args.other)
-        old, new = _lines_with_values(changing.read_version(args.config, since)), _lines_with_values(present)
+        old = _lines_with_values(changing.read_version(args.config, since))
+        new = _lines_with_values(present)
     else:
-        old, new = _lines_with_values(present), _lines_with_values(_read_settings_file(args.other))
+        old = _lines_with_values(present)
+        new = _lines_with_values(_read_settings_file(args.other))
     changes = [*((each[0], "-") for each in old if each not in new), *((each[0], "+") for each in new if each not in old)]
     for line, sign in sorted(changes, key=lambda each: each[0].split()[0]):
         print(sign, line)
@@ -146,8 +150,8 @@ def _read_settings_file(path: str) -> Version:
 
 def _require_key_type(key: str) -> Kind:
     """Return the type of a key. Raises RequestRefused if there is no such key."""
-    known = showing.kinds_by_key()
-    if key.startswith(showing.AGENTS):
+    known = redaction.kinds_by_key()
+    if key.startswith(redaction.AGENTS):
         raise RequestRefused("bad-request", "fence agents have their own commands: see `corolistener fence agent --help`")
     if key not in known:
         short = next((f"; did you mean {each!r}?" for each in known if each.partition(".")[2] == key), "")
@@ -160,14 +164,14 @@ def _run_set(args: argparse.Namespace) -> int:
     words = args.words
     if len(words) == 2 and "=" not in words[0]:
         words = ["=".join(words)]
-    if {word for word in words[1:] if "=" not in word}.difference(showing.kinds_by_key()):  # it may be a part of a password
+    if {word for word in words[1:] if "=" not in word}.difference(redaction.kinds_by_key()):  # it may be a part of a password
         raise RequestRefused("bad-request", "expected KEY=VALUE in each argument: put a value with blanks in quotes")
     values: dict[str, object] = {}
     for key, equals, given in (word.partition("=") for word in words):
         kind = _require_key_type(key)
         if key in schema.KNOWN.keys_with_traits(LOCAL):
             raise RequestRefused("bad-request", f"{key} cannot be shared: set it in {changing.own_settings_path(args.config)}")
-        if key in values or not (equals or showing.is_secret(kind)):
+        if key in values or not (equals or redaction.is_secret(kind)):
             raise RequestRefused("bad-request", f"{key} needs exactly one value, as in {key}=VALUE: expected {kind.expected}")
         values[key] = _parse_value(key, kind, given if equals else "-")
     return _apply_values(args, values)
@@ -178,10 +182,10 @@ def _parse_value(key: str, kind: Kind, given: str) -> object:
     if means_no_value(given):
         return _cleared_value(key, kind)
     read = changing.read_indirect_value(key, given)
-    if read is None and (showing.is_secret(kind) or showing.has_password(given)):
+    if read is None and (redaction.is_secret(kind) or redaction.has_password(given)):
         raise changing.exposed_secret_error(key)
     value = meanings.parse_typed_value(
-        key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given
+        key, kind, json.dumps(read, ensure_ascii=False) if redaction.is_secret(kind) else read or given
     )
     if value is None:
         found = "something else" if kind.secret or read else redact.mask_message(repr(given))[:200]
@@ -214,7 +218,7 @@ def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
     before = changing.read_version(args.config)
 
     def with_changed_values(base: Version) -> str:
-        present = showing.flatten_tables(base.tables)
+        present = redaction.flatten_tables(base.tables)
         changes = {key: value for key, value in values.items() if present.get(key) != value}
         return editing.with_values(base.text, changes) if changes else base.text
 
@@ -225,7 +229,8 @@ def _apply_values(args: argparse.Namespace, values: dict[str, object]) -> int:
 
 def _warn_of_former_service(config: str | None, before: Version) -> None:
     """Warn if another service is now watched. As after a reload, the daemon does not stop the former service."""
-    old, new = showing.flatten_tables(before.tables), showing.flatten_tables(changing.read_version(config).tables)
+    old = redaction.flatten_tables(before.tables)
+    new = redaction.flatten_tables(changing.read_version(config).tables)
     for key in SERVICE:
         if old.get(key, NO_SERVICE) not in (NO_SERVICE, new.get(key)):
             complain(f"{old[key]} is no longer controlled: if it still runs on the master, stop it there")

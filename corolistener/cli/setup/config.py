@@ -102,7 +102,8 @@ def _run_diff(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
     path = session.load_settings(args.config).cluster.corosync_conf
-    versions, other = Versions(path), args.other
+    versions = Versions(path)
+    other = args.other
     if other is None:
         kept = [version for version in _list_versions(versions) if not version.current]
         if not kept:
@@ -149,7 +150,8 @@ def _run_log(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
     here = Versions(session.load_settings(args.config).cluster.corosync_conf)
-    versions, undone = _list_versions(here), _fetch_rollbacks(args, here)
+    versions = _list_versions(here)
+    undone = _fetch_rollbacks(args, here)
     if args.json:
         rows = [
             ConfigVersion(
@@ -223,7 +225,8 @@ def _run_pull(args: argparse.Namespace) -> int:
 
 def _renew_certificates_if_moved(wanted: "Pull", found: "PullResult", before: bytes) -> None:
     """Renew this node's certificates if the pull has replaced the file `before`, and has changed the node's addresses."""
-    me, after = next(filter(None, (each.here for each in found.answers)), None), _read_conf_or_empty(wanted.conf)
+    me = next(filter(None, (each.here for each in found.answers)), None)
+    after = _read_conf_or_empty(wanted.conf)
     if me is not None and after != before:
         from corolistener.cli.common import tls
 

@@ -196,7 +196,8 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
     with survey.open_for_reading(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
         found, moved = survey.watch_heartbeats(raw, BEATS * settings.disk.beat_ms / 1000)
     nodes = [_slot_output(each, each.node in moved) for each in found.slots]
-    table, problem = found.table, disk_checks.why_foreign(settings, found.table)
+    table = found.table
+    problem = disk_checks.why_foreign(settings, found.table)
     cells = [each.cell for each in found.slots if each.cell is not None]
     winners, without = winners_and_left_out(cells)
     if args.json:
@@ -233,7 +234,8 @@ def _run_status(args: argparse.Namespace, settings: Settings) -> int:
 
 
 def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
-    cell, record = slot.cell, None
+    cell = slot.cell
+    record = None
     if cell is not None:
         record = outputs.DiskRecord(
             time=slot.time,
@@ -248,11 +250,15 @@ def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
             watchdog_ms=cell.watchdog_ms,
             given_up=bool(cell.answered),
         )
+    if cell is not None:
+        heartbeat = "moves" if moved else "still"
+    else:
+        heartbeat = "unreadable" if slot.damaged else "unused"
     return outputs.DiskSlot(
         slot=slot.number,
         id=slot.node,
         name=slot.name,
-        heartbeat=("moves" if moved else "still") if cell is not None else "unreadable" if slot.damaged else "unused",
+        heartbeat=heartbeat,
         damaged=slot.damaged,
         asked_by=slot.mail.by if slot.mail is not None else None,
         record=record,
@@ -260,7 +266,9 @@ def _slot_output(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
 
 
 def _slot_row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
-    record, written, says = slot["record"], "-", []
+    record = slot["record"]
+    written = "-"
+    says = []
     if record is not None:
         written = "-" if record["time"] is None else time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record["time"]))
         running = {None: "VMs unknown", 0: "no VM runs", 1: "1 VM runs"}.get(record["running"], f"{record['running']} VMs run")

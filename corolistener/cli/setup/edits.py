@@ -26,7 +26,8 @@ def apply_on_all_nodes(config: str | None, edit: Callable[[bytes], bytes], send:
     idempotent, because the next master may complete a change that was reported as failed.
     Raises RequestRefused, ConfigError, ClientError.
     """
-    file, end = Versions(session.load_settings(config).cluster.corosync_conf), time.monotonic() + AGAIN_S
+    file = Versions(session.load_settings(config).cluster.corosync_conf)
+    end = time.monotonic() + AGAIN_S
     while True:
         base, text = file.load()
         edited = edit(text)

@@ -87,7 +87,8 @@ def join_progress(status: Status, others: bool) -> Seen:
 
     Joining is complete when this node is a member. If `others` is set, at least one other node must be a member too.
     """
-    members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
+    members = [node["id"] for node in status["nodes"] if node["member"]]
+    me = status["node"]["id"]
     if me not in members or (others and len(members) < 2):
         return Seen("corolistener runs here, but has not found the other nodes yet")
     return Seen(f"corolistener runs on {len(members)} of {len(status['nodes'])} nodes", 0)

@@ -57,7 +57,8 @@ from corolistener.settings.schema import Settings, Vms, load_with_diagnostics, s
 from corolistener.settings.words import NONE
 from corolistener.text.failover_time import describe_restart_time
 
-WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
+WATCHDOG = ("fencing", "watchdog_timeout_ms")
+ONE_LINK_MS = 120_000
 ISOLATION = ("fencing", "isolation_watchdog_ms")
 
 
@@ -159,7 +160,8 @@ def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
 
 def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     """Return the part of the plan that says what the watchdog's timeout means for VMs."""
-    given, token_ms = wanted.settings, facts.effective_token_ms
+    given = wanted.settings
+    token_ms = facts.effective_token_ms
     if ("vms", "uri") not in given:
         return []
     settings = replace(
@@ -261,7 +263,8 @@ def _add_settings_and_restart(args: argparse.Namespace, found: Settings, facts: 
             return 0 if args.dry_run else 1
         if formatting is not None:
             formatting.write_layout(Versions(found.cluster.corosync_conf).load()[0])
-    values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.read_version(args.config)
+    values = {".".join(key): value for key, value in wanted.settings.items()}
+    before = changing.read_version(args.config)
     with contextlib.redirect_stderr(io.StringIO()):  # the remarks ask for the restart that follows
         changing.apply_edit(args.config, lambda base: editing.with_values(base.text, values), values)
     try:
@@ -331,7 +334,8 @@ def _format_settings(settings: Mapping[tuple[str, str], Any]) -> str:
 
 
 def _plan_lines(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Settings) -> Sequence[str]:
-    path, shown = steps.settings_file(args), _format_settings(wanted.settings)
+    path = steps.settings_file(args)
+    shown = _format_settings(wanted.settings)
     before = " (the distribution's default file is kept as a backup)" if conf.exists() else ""
     return [
         f"keep {path}" if path.exists() else f"write {path}: defaults",

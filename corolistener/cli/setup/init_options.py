@@ -29,7 +29,9 @@ from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, means_no_value
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
-CLUSTER, BRIDGE, MANAGER = "VMmanager", "vmbr0", "VMmanager's"
+CLUSTER = "VMmanager"
+BRIDGE = "vmbr0"
+MANAGER = "VMmanager's"
 LIBVIRT = Path("/etc/libvirt/qemu.conf")
 HOST_ONLY = re.compile(r"(virbr|docker|podman|cni-podman|lxcbr|lxdbr|incusbr)\d+|br-[0-9a-f]{12}")
 """The bridges of libvirt and of containers. They have the same address on every host."""
@@ -208,7 +210,8 @@ def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     Host names are resolved to IP addresses, so that corosync needs no name server.
     """
     given = split_nonempty_list(text)
-    found, own = resolve_ring_addresses(given), own_addresses()
+    found = resolve_ring_addresses(given)
+    own = own_addresses()
     for name in given:
         shown = ", ".join(sorted(map(str, found[name]))) or "no address"
         if not found[name] & own:

@@ -7,7 +7,7 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli.checks.patience import remote_timeout_s
+from corolistener.cli.checks.time_limits import remote_timeout_s
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import config, import_, mirroring, repeated, steps, terms
@@ -85,7 +85,8 @@ def run(args: argparse.Namespace) -> int:
     ]
     if not steps.confirm_plan(args, plan):
         return 0 if args.dry_run else 1
-    wanted, fetched = _prepare_pull(args, found, newcomer), list[Answered]()
+    wanted = _prepare_pull(args, found, newcomer)
+    fetched = list[Answered]()
     try:
         steps.set_up_or_roll_back(args, lambda: _meet_terms_and_fetch(args, wanted, fetched), _files_to_replace(wanted))
     except BaseException as error:
@@ -242,7 +243,8 @@ def _await_membership(args: argparse.Namespace, facts: Facts, others: bool = Tru
 
 def _ask_whether_removed(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
     """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
-    found, node = steps.load_settings(args), facts.node(me)
+    found = steps.load_settings(args)
+    node = facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), steps.key_paths(found), found.cluster.pull_port, args.source)
     asked = query_other_nodes(replace(wanted, timeout_s=remote_timeout_s()))
     if node is None or asked.chosen is None or asked.answers[0].here is not None:
@@ -253,7 +255,8 @@ def _ask_whether_removed(args: argparse.Namespace, facts: Facts, me: NodeId) -> 
 
 def _parse_ring_addresses(text: str) -> tuple[str, ...]:
     """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
-    given, own = split_nonempty_list(text) if text.strip() else [], own_addresses()
+    given = split_nonempty_list(text) if text.strip() else []
+    own = own_addresses()
     for each in given:
         if parse_ip_address(each) not in own:
             raise RequestRefused("bad-address", f"--address: this machine does not have {each!r}")

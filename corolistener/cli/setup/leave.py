@@ -184,7 +184,8 @@ def find_leave_obstacle(daemon: Client, status: Status) -> str:
 
     Raises ClientError, RequestRefused.
     """
-    me, names = status["node"]["id"], vm_text.node_names(status["nodes"])
+    me = status["node"]["id"]
+    names = vm_text.node_names(status["nodes"])
     word = commands.node_argument(me, names)
     if status["panic"]:
         return f"{render.panic_warning(status['panic'])}: no VM would be moved off"
@@ -231,8 +232,10 @@ def _print_warnings(args: argparse.Namespace, daemon: Client, me: NodeId) -> Non
 def _warn_of_quorum_margin(args: argparse.Namespace, members: Members, me: NodeId) -> None:
     """Print a warning if the other nodes, and the quorum device, have no vote to spare. Say what two nodes need."""
     rest = [each for each in members["nodes"] if each["id"] != me]
-    votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
-    needed, nodes = votes // 2 + 1, [each["votes"] for each in rest if each["id"]]
+    votes = sum(each["votes"] for each in rest)
+    here = sum(each["votes"] for each in rest if each["state"] == "member")
+    needed = votes // 2 + 1
+    nodes = [each["votes"] for each in rest if each["id"]]
     device = len(nodes) < len(rest)
     if told := session.tie_breaker_advice(args.config, read_facts(steps.read_corosync_conf(args)), len(nodes)):
         print(f"once this node is removed, {told}")
@@ -303,7 +306,8 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
     before = systemd.read_unit_states() if systemd.is_running() else None
-    name, word = vm_text.node_name(names, me), commands.node_argument(me, names)
+    name = vm_text.node_name(names, me)
+    word = commands.node_argument(me, names)
     later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
     if not _request_shutdown(args, names):
         complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")
@@ -315,7 +319,8 @@ def _leave_ring(args: argparse.Namespace, found: Settings, me: NodeId, names: di
     if (status := waiting.poll_until_done(args.timeout, lambda: _poll_shutdown(args, found), later)) or not args.remove:
         return status
     try:
-        conf, keys = Path(found.cluster.corosync_conf), steps.key_paths(found)
+        conf = Path(found.cluster.corosync_conf)
+        keys = steps.key_paths(found)
         ask_removal(Pull(conf, keys, found.cluster.pull_port, timeout_s=ADMIT_S + 10), me)
     except BaseException:
         if before is not None:

@@ -55,7 +55,8 @@ class Move:
 
 def assign_to_node(config: str | None, node: int, addresses: Sequence[str]) -> None:
     """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
-    path, shown = session.load_settings(config).cluster.corosync_conf, ",".join(addresses)
+    path = session.load_settings(config).cluster.corosync_conf
+    shown = ",".join(addresses)
     move = Move(path, node, addresses, Versions(path).read_bytes())
     name = node_display_name(parse_cluster(move.before, path).nodes, node)
     if move.conf_with_new_addresses() == move.before:

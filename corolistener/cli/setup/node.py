@@ -17,7 +17,8 @@ from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "add", "edit", "remove")
-PRIORITY_MOST, NODEID_MOST = 2**31 - 1, 2**32 - 1
+PRIORITY_MOST = 2**31 - 1
+NODEID_MOST = 2**32 - 1
 LISTED = ("id", "name", "address", "priority", "replication")
 """The columns of `node list` that come from corosync.conf. The other columns come from the daemon."""
 
@@ -119,7 +120,8 @@ def _given_node_options(args: argparse.Namespace) -> dict[str, Any]:
 
 
 def _run_add(args: argparse.Namespace) -> int:
-    addresses, given = [*args.addresses, *filter(None, [args.address])], _given_node_options(args)
+    addresses = [*args.addresses, *filter(None, [args.address])]
+    given = _given_node_options(args)
     if mistake := _add_usage_error(addresses, given):
         complain(mistake)
         return EX_USAGE

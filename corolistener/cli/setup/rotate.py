@@ -34,7 +34,8 @@ def run(args: argparse.Namespace) -> int:
 
     Raises RequestRefused, ConfigError, ClientError.
     """
-    found, document = steps.load_settings(args), steps.read_corosync_conf(args)
+    found = steps.load_settings(args)
+    document = steps.read_corosync_conf(args)
     paths = steps.key_paths(found)
     new = keys.make_replacement_keys(paths)
     _require_default_keyfile(document)

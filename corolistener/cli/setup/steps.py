@@ -66,7 +66,8 @@ COROSYNC_S = 5.0
 """How long one poll waits for corosync. Its libraries have no limit of their own."""
 JOINING = 16
 """The number of nodes that can join with the same join token."""
-SETTLE_S, LOOK_S = 10.0, 0.2
+SETTLE_S = 10.0
+LOOK_S = 0.2
 """How long and how often the verdict waits for gaps that pass by themselves."""
 STAGES = 5
 """The stages on the progress bar: the files are written, the daemon runs, a quorum, a master, equal settings."""
@@ -266,11 +267,9 @@ def set_up_or_roll_back(
     conf = Path(load_settings(args).cluster.corosync_conf)
     hook_may_be_new = originals.unfinished_mark(conf).exists()  # a killed set-up may not have restarted libvirt
     replaced = [originals.unfinished_mark(conf), *originals.backup_paths(conf), *replaced]
-    restorers, before, opened = (
-        [save_for_restore(path) for path in (*replaced, *_other_setup_files(shipped_files))],
-        None,
-        False,
-    )
+    restorers = [save_for_restore(path) for path in (*replaced, *_other_setup_files(shipped_files))]
+    before = None
+    opened = False
     try:
         if corosync:
             with contextlib.suppress(OSError):  # the writing of corosync.conf reports what is wrong with its directory
@@ -506,12 +505,15 @@ def startup_progress(status: Status, cluster: str, me: int, others: bool) -> See
 def _settings_match_progress(status: Status, members: Sequence[str], names: dict[int, str]) -> Seen:
     """Return the last stage of a member's start: its settings must equal those of the other `members`."""
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
-        each, other = different[0], vm_text.node_name(names, different[0]["node"])
+        each = different[0]
+        other = vm_text.node_name(names, different[0]["node"])
         return Seen(
             f"this node is a member, but {each['setting']} is {each['there']} on {other}, and {each['here']} here",
             share=4 / STAGES,
         )
     equal = " with equal settings" if len(members) > 1 else ""
-    shown, master = ", ".join(members), vm_text.node_name(names, status["master"])
-    name, cluster = vm_text.node_name(names, status["node"]["id"]), status["cluster"]
+    shown = ", ".join(members)
+    master = vm_text.node_name(names, status["master"])
+    name = vm_text.node_name(names, status["node"]["id"])
+    cluster = status["cluster"]
     return Seen(f"{name} is a member of cluster {cluster}{equal}: {shown}; master is {master}", 0)

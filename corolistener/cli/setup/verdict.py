@@ -15,7 +15,8 @@ from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import describe_restart_time
 from corolistener.text.render import THIRD_NODE
 
-YES, NO = "Failover: yes", "Failover: no"
+YES = "Failover: yes"
+NO = "Failover: no"
 PASSING = ("not-in-sync", "no-arbiter", "no-device", "not-known-yet")
 UNREADY = ("settings", "unreported", "hypervisor-silent", "disallowed", "disk-lost")
 """Why a new member may take no VMs, until its libvirt and its heartbeat disk have answered (`text.render.CLOSED`)."""
@@ -47,7 +48,8 @@ def with_drill_advice(lines: list[str]) -> list[str]:
 
 
 def _yes_or_no_lines(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
-    vms, alone = found.vms, len(status["nodes"]) == 1
+    vms = found.vms
+    alone = len(status["nodes"]) == 1
     if vms.uri is None or (vms.manage == "shared" and not vms.shared_storage):
         yield f"{NO}, because the cluster {'manages no VMs' if vms.uri is None else 'knows no shared storage'}."
         if alone:
@@ -117,7 +119,8 @@ def is_group_awaited(found: Settings, status: Diagnosed) -> bool:
 
 def _first_node_forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     """Yield the verdict for the first node, on the assumption that the other nodes have the same hardware."""
-    fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
+    fencing = found.fencing
+    armed = bool(status["nodes"][0]["watchdog_ms"])
     watchdog = armed and ProofKind.WATCHDOG in kinds.valid_proof_kinds(found.vm_config(watched=False), weak)
     if not watchdog and not found.agents:
         why = weak if armed and weak else "no watchdog is used"

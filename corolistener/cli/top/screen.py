@@ -12,7 +12,9 @@ from rich.text import Text
 from corolistener.cli.common.terminal import safe_text
 
 STYLES = {"alarm": "bold white on red", "error": "red", "warning": "yellow", "note": "dim", "title": "bold"}
-GAP, TEXT_LEAST, CELL_LEAST = 2, 24, 12
+GAP = 2
+TEXT_LEAST = 24
+CELL_LEAST = 12
 """Columns between two cells; the width below which a row's text gets lines of its own; the width to which a cell is cut."""
 ROWS_MOST = 100
 """The rows of one section, in a report without a limit of height."""
@@ -56,7 +58,8 @@ def lay_out(console: Console, sections: Sequence[Section], height: int | None = 
 
 def _divide_height(drawn: list["_Drawn"], height: int) -> None:
     """Choose how many rows each section shows. The next row goes to the section that has the fewest lines for its share."""
-    growing, left = drawn[1:], height + 1 - drawn[0].height
+    growing = drawn[1:]
+    left = height + 1 - drawn[0].height
     for each in growing:
         each.shown = 0
     while growing:
@@ -75,10 +78,13 @@ class _Drawn:
     """A section as lines. `shown` is the number of rows that get a place."""
 
     def __init__(self, console: Console, section: Section, height: int | None) -> None:
-        self.section, self._console, self._width = section, console, console.width
+        self.section = section
+        self._console = console
+        self._width = console.width
         self._tall = None if height is None else max(3, height // 6)
         """The lines of one row's text. A longer reason would not get a place at all."""
-        titles, rows = [section.title] if section.title else [], list(islice(section.rows, height or ROWS_MOST))
+        titles = [section.title] if section.title else []
+        rows = list(islice(section.rows, height or ROWS_MOST))
         self._columns = self._fit_columns([*titles, *rows])
         self._title = [line for each in titles for line in self._draw_row(each)]
         self.rows = [list(self._draw_row(each)) for each in rows]

@@ -18,7 +18,9 @@ from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import database_text, event_text, health_text, history_text, incident_text, node_text, render, vm_text
 
 Names = dict[int, str]
-INCIDENTS, EVENTS, BAR = 3, 15, 10
+INCIDENTS = 3
+EVENTS = 15
+BAR = 10
 ORDER = ("error", "warning", "note", "")
 DISK = {"moves": "ok", "runs-vms": "beats", "released": "beats", "no-path": "NO PATH", "unreadable": "DAMAGED", "unknown": "?"}
 SEVERITIES = {"INFO": "", "WARNING": "warning"}
@@ -93,16 +95,23 @@ def _summary_line(snapshot: Snapshot, status: Diagnosed, names: Names) -> str:
 
 def _node_rows(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
     """Return a row for each node. Nodes with a problem come first, then the master, so that a short screen shows them."""
-    names, nodes = vm_text.node_names(status["nodes"]), sorted(status["nodes"], key=lambda each: each["role"] != "M")
+    names = vm_text.node_names(status["nodes"])
+    nodes = sorted(status["nodes"], key=lambda each: each["role"] != "M")
     ring = Counter(node for each in status["health"]["links"] for node in (each["node"], each["other"]))
     links = ring + Counter(each["node"] for each in status["health"]["uplinks"])
     rows = []
     for node in nodes:
-        carrier, down = snapshot.carriers.get(node["id"]), links[node["id"]]
+        carrier = snapshot.carriers.get(node["id"])
+        down = links[node["id"]]
         level = node_problem_level(status["problems"], node["id"])
         state = node_text.describe_state(node, status, level)
         role = {"M": "master", "S": "slave"}.get(node["role"], "-")
-        link = f"{down} DOWN" if down else "ok" if node["member"] else "-"
+        if down:
+            link = f"{down} DOWN"
+        elif node["member"]:
+            link = "ok"
+        else:
+            link = "-"
         disk = DISK.get(node["disk"], node["disk"]) if "disk" in node else ""
         rows.append(
             Row(
@@ -117,7 +126,8 @@ def _load_cells(carrier: Carrier | None) -> tuple[str, str, str]:
     """Return the number of a node's VMs, and its memory as a bar and in words. Reserved memory counts as used."""
     if carrier is None:
         return "", "", ""
-    whole, free = carrier["memory_mib"], carrier["free_mib"]
+    whole = carrier["memory_mib"]
+    free = carrier["free_mib"]
     if not whole or free is None:
         return str(carrier["vms"] or ""), "", ""
     filled = min(BAR, max(0, round(BAR * (whole - free) / whole)))

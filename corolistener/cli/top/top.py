@@ -23,7 +23,8 @@ from corolistener.cli.common.parser import Parser
 from corolistener.cli.top import screen, sections
 from corolistener.monitor.snapshot import Watcher
 
-LOOK_S, REDRAW_S = 0.1, 1.0
+LOOK_S = 0.1
+REDRAW_S = 1.0
 QUIT = (b"q", b"Q", b"\x04", b"")
 ENDING = (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 
@@ -35,7 +36,8 @@ def add_arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Show the cluster, and return 0. Raises ConfigError. A single report also raises ClientError and RequestRefused."""
-    watcher, console = Watcher(session.run_directory(args.config), "top", keeps_events=True), terminal.make_console()
+    watcher = Watcher(session.run_directory(args.config), "top", keeps_events=True)
+    console = terminal.make_console()
     if args.once or not waiting.can_redraw():
         for line in screen.lay_out(console, sections.from_snapshot(asyncio.run(watcher.fetch_once()))):
             console.print(line, soft_wrap=True)
@@ -61,10 +63,14 @@ def _redraw_until_quit(console: Console, watcher: Watcher) -> bool:
     suspended = list[int]()
     before = signal.signal(signal.SIGTSTP, lambda number, _: suspended.append(number))
     with _single_key_input() as keys, Live(console=console, screen=True, auto_refresh=False) as live:
-        shown, size, due = None, None, 0.0
+        shown = None
+        size = None
+        due = 0.0
         while not suspended:
             if watcher.snapshot is not shown or console.size != size or time.monotonic() >= due:
-                shown, size, due = watcher.snapshot, console.size, time.monotonic() + REDRAW_S
+                shown = watcher.snapshot
+                size = console.size
+                due = time.monotonic() + REDRAW_S
                 live.update(Group(*screen.lay_out(console, sections.from_snapshot(shown), size.height)), refresh=True)
             if select.select(keys, [], [], LOOK_S)[0] and os.read(keys[0], 64) in QUIT:
                 break

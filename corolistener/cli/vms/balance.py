@@ -12,7 +12,8 @@ from corolistener.client import Client
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
 
-MOVES, MOVES_MOST = 100, 1000
+MOVES = 100
+MOVES_MOST = 1000
 
 
 def add_arguments(parser: Parser) -> None:
@@ -32,7 +33,8 @@ def run(args: argparse.Namespace) -> int:
     """Show the moves and make them. Return 1 if a move fails or would fail, or if a rule stays broken."""
     if args.json and not args.dry_run:
         raise RequestRefused("bad-request", "--json needs --dry-run")
-    names, most = session.fetch_node_names(args.config), args.most or MOVES
+    names = session.fetch_node_names(args.config)
+    most = args.most or MOVES
     hint = "`corolistener balance --dry-run` shows what is left"
     if args.cancel:
         return waiting.request_and_wait(args, "balance", {"most": 0}, Balancing(names, cancels=True), hint)
@@ -59,7 +61,8 @@ class Balancing:
     """The lines of `balance` (`Operation` in cli/common/waiting)."""
 
     def __init__(self, names: dict[int, str], cancels: bool = False) -> None:
-        self.names, self.cancels = names, cancels
+        self.names = names
+        self.cancels = cancels
 
     def describe_start(self, node: int) -> str:
         return "no further move begins" if self.cancels else "the master makes these moves, one step at a time"

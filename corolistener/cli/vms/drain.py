@@ -30,7 +30,8 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.json and not args.dry_run:
         raise RequestRefused("bad-request", "--json needs --dry-run")
-    node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
+    node = session.resolve_node(args.config, args.node, lost=True)
+    names = session.fetch_node_names(args.config)
     with session.open_reader(args.config) as daemon:
         if args.dry_run:
             return _print_dry_run(args, daemon, node, names)

@@ -26,8 +26,10 @@ def run(args: argparse.Namespace) -> int:
     """
     if args.stay and args.state == "on":
         raise RequestRefused("bad-request", "--stay belongs to `maintenance NODE off` and to `drain`: `on` moves no VM")
-    node, names = session.resolve_node(args.config, args.node, lost=True), session.fetch_node_names(args.config)
-    name, on = vm_text.node_name(names, node), args.state == "on"
+    node = session.resolve_node(args.config, args.node, lost=True)
+    names = session.fetch_node_names(args.config)
+    name = vm_text.node_name(names, node)
+    on = args.state == "on"
     wanted = {"node": node, "on": on, "drain": False, "overcommit": args.overcommit, "stay": args.stay}
     waiting.print_warning(session.request(args.config, "maintenance", wanted))
 
@@ -38,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
         away = 0 if on else sum(vm["home"] == node and vm["on"] for vm in session.fetch_vms(daemon)["vms"])
         if not so or (away and args.stay):
             return Seen(f"{name}: maintenance {args.state} is pending")
-        back = f"; {vm_text.format_count(away)} will return to it" * bool(away)
+        back = f"; {vm_text.format_count(away)} will return to it" if away else ""
         if on:
             carrier = next(each for each in carriers if each["id"] == node)
             return Seen(f"{node_text.describe_maintenance(carrier, summary)}; it is given no VMs", 0)

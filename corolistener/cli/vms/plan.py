@@ -13,7 +13,8 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.text import failover_time, unprotected_text, vm_text
 
 ANY_MOST = 64
-AGAIN_S, AGAIN_MOST = 0.25, 20
+AGAIN_S = 0.25
+AGAIN_MOST = 20
 Answer = TypeVar("Answer", Layout, Forecast)
 
 

@@ -34,7 +34,9 @@ class _OneVm:
     """An operation on one VM. `before` is the VM's state before the request."""
 
     def __init__(self, before: Vm, names: dict[int, str]) -> None:
-        self.before, self.names, self.name = before, names, before["name"]
+        self.before = before
+        self.names = names
+        self.name = before["name"]
 
     def poll_progress(self, daemon: Client) -> Seen:
         vm = session.find_vm(daemon, self.name)
@@ -122,7 +124,8 @@ class CancellingStop(_OneVm):
 class Moving(_OneVm):
     """`vm migrate` and `vm relocate`."""
 
-    moved, sent = False, 0.0
+    moved = False
+    sent = 0.0
 
     def describe_start(self, node: int) -> str:
         source, target = (vm_text.node_name(self.names, each) for each in (self.before["node"], node))
@@ -161,7 +164,10 @@ class Draining:
     """`drain`. `total` is the number of VMs that should run on the node before the request."""
 
     def __init__(self, node: int, names: dict[int, str], total: int) -> None:
-        self.node, self.name, self.names, self.total = node, vm_text.node_name(names, node), names, total
+        self.node = node
+        self.name = vm_text.node_name(names, node)
+        self.names = names
+        self.total = total
 
     def describe_start(self, node: int) -> str:
         if not self.total:
@@ -174,7 +180,8 @@ class Draining:
             return resync
         if not left:
             return Seen(self.describe_result(daemon, self.node), 0)
-        total, sent = max(self.total, len(left)), _fetch_migration_progress(daemon)
+        total = max(self.total, len(left))
+        sent = _fetch_migration_progress(daemon)
         line = f"{len(left)} of {vm_text.format_count(total)} left on {self.name}"
         share = 1 - sum(1 - sent.get(vm["name"], 0) for vm in left) / total
         moving = [f"{vm['name']} to {vm_text.node_name(self.names, vm['to'])}" for vm in left if vm["to"] is not None]

@@ -101,7 +101,8 @@ def _join_node_names(status: Status, nodes: Iterable[int]) -> str:
 
 def _describe_recovery(status: Status, found: Recovery) -> str:
     """Describe what the recovery does, and what it may lose."""
-    gone, source = _join_node_names(status, found["without"]), _join_node_names(status, [found["source"]])
+    gone = _join_node_names(status, found["without"])
+    source = _join_node_names(status, [found["source"]])
     lines = [
         "this would be done:",
         f"  count as off, and take the votes of: {gone}",

@@ -325,7 +325,7 @@ def _run_set(args: argparse.Namespace) -> int:
         try:
             session.request(args.config, "vm-set", {"vm": name, **wanted, **({"also": names} if len(names) > 1 else {})})
         except RequestRefused as refused:
-            rest = f"; not changed: {vm_text.join_words(names[at:])}" * (len(names) > 1)
+            rest = f"; not changed: {vm_text.join_words(names[at:])}" if len(names) > 1 else ""
             raise RequestRefused(refused.code, refused.why + rest) from None
         if wanted.get("managed") and unmanaged.is_bound_to_its_node(why := _reread_why_unmanaged(args.config, name)):
             advice = unmanaged.advice_for_unmanaged_vm(name, why)

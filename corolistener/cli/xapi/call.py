@@ -27,9 +27,11 @@ from corolistener.host.rawdevice import RawDevice
 from corolistener.integrations.xapi.programs import PROGRAMS
 from corolistener.settings.schema import Settings
 
-AWAY_S, AGAIN_S = 15.0, 0.1
+AWAY_S = 15.0
+AGAIN_S = 0.1
 """How long a call waits for a daemon that is starting or restarting, and how often it tries."""
-ANSWER_S, DEVICE_S = 25.0, 15.0
+ANSWER_S = 25.0
+DEVICE_S = 15.0
 START_S = 60
 """What a start may take beyond its join timeout."""
 
@@ -59,7 +61,9 @@ class _Call:
     """One call. Its methods raise XapiError."""
 
     def __init__(self, settings: Settings, run: str | None) -> None:
-        self.settings, self.directory, self.queried = settings, settings.paths.run, run or settings.paths.run
+        self.settings = settings
+        self.directory = settings.paths.run
+        self.queried = run or settings.paths.run
         self.boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
     def dispatch(self, *words: str) -> None:
@@ -177,7 +181,8 @@ class _Call:
 
     def initialize_state_file(self) -> None:
         self.require_stopped()
-        pool, (cluster, _) = self.read_pool(), Versions(self.settings.cluster.corosync_conf).load()
+        pool = self.read_pool()
+        (cluster, _) = Versions(self.settings.cluster.corosync_conf).load()
         self.run_on_state_file(pool, lambda device: state_file.initialize(device, pool, cluster))
 
     def set_pool_state(self, state: PoolState) -> None:

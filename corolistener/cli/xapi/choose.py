@@ -94,7 +94,9 @@ def _run_choose(args: argparse.Namespace) -> int:
             because = ", ".join(map(str, demands)) or ("it was asked for" if args.stack else "it is the default")
             found["text"] = f"{found['stack']}, because {because}"
     except choice.StackError as error:
-        found["error"], found["parameters"], found["text"] = error.code, list(error.parameters), error.why
+        found["error"] = error.code
+        found["parameters"] = list(error.parameters)
+        found["text"] = error.why
     if args.json:
         print(json.dumps(found, indent=2))
     else:

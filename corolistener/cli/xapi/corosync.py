@@ -39,7 +39,8 @@ def _run_corosync(args: argparse.Namespace) -> int:
     from corolistener.settings.schema import shipped_file_path
 
     settings = session.load_settings(args.config)
-    conf, source = settings.cluster.corosync_conf, settings.xapi.config or XHAD_CONF
+    conf = settings.cluster.corosync_conf
+    source = settings.xapi.config or XHAD_CONF
     addresses = args.hosts or xhad_conf.read_config(source).addresses
     text = pool_file(Path(shipped_file_path("conf/corosync.conf.example")).read_bytes(), addresses, conf)
     if args.print:

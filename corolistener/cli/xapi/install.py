@@ -22,7 +22,8 @@ def add_subcommand(verbs: "argparse._SubParsersAction[Parser]") -> None:
 
 def _run_install(args: argparse.Namespace) -> int:
     """Write the programs of the stack. Replace each file at once, because xapi may be running the programs."""
-    settings, directory = session.load_settings(args.config), Path(args.root, programs.NAME).absolute()
+    settings = session.load_settings(args.config)
+    directory = Path(args.root, programs.NAME).absolute()
     facts = settings.hook_facts()
     program = shutil.which(facts["program"]) or facts["program"]
     try:

@@ -123,7 +123,8 @@ def validate_prepared_file(s: ConfigurationScope, ticket: Ticket, outcome: Outco
     - The file omits a node that may still run VMs or the service. A new machine with its node id would be mistaken for it.
     - An operator's file renames a node whose fence agents depend on its name. They would fail, or switch off another machine.
     """
-    request, cluster = s.transaction.request, outcome.cluster
+    request = s.transaction.request
+    cluster = outcome.cluster
     if ticket != s.transaction.ticket or request is None or cluster is None:
         return outcome
     if not request.is_by_operator and request.cause is not Cause.ROLLED_BACK:
@@ -157,7 +158,8 @@ def _advice_to_keep_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
 
 def _why_node_must_stay(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:
     """Return why the file must not omit a node, or ''. `operators`: True for an operator's change, False for a rollback."""
-    ledger, listed = s.replica.ledger, {entry.id for entry in cluster.nodes}
+    ledger = s.replica.ledger
+    listed = {entry.id for entry in cluster.nodes}
     serving = [entry.id for entry in s.in_force.nodes if operators and entry.id in s.holders.unattended]
     stopped = [node for node in proofs.absent_nodes_with_vms(s) if operators and s.nodelist_entry(node) is not None]
     for node in (*proofs.nodes_awaiting_recovery(s), *serving, *stopped):

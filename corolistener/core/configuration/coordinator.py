@@ -7,7 +7,7 @@ from corolistener.core.configuration.changes import InForce, Probation, Rollback
 from corolistener.core.configuration.local_file import Meaning, classify_masters_file
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
-from corolistener.core.ledger import recovered, sync
+from corolistener.core.ledger import forced_recovery, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
@@ -39,7 +39,8 @@ def on_messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) ->
 
 def on_view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
     """Adopt the corosync.conf and the nodelist that the members of the new view have agreed on."""
-    s.in_force.file, s.in_force.nodes = fact.formed.agreed, fact.formed.nodes
+    s.in_force.file = fact.formed.agreed
+    s.in_force.nodes = fact.formed.nodes
     s.changes.retired -= {entry.id for entry in s.in_force.nodes}
 
 
@@ -74,7 +75,8 @@ def _uncommitted_change(s: ConfigurationScope, now: Instant) -> Probation | None
 
     Such a change can need a rollback too: corosync reloads the file before the commit, and the reload can break quorum.
     """
-    offer, mine = s.changes.offer, s.transaction
+    offer = s.changes.offer
+    mine = s.transaction
     until = Instant(now + s.config.timing.rollback_ms)
     if (
         mine.request is not None
@@ -120,7 +122,9 @@ def on_file_committed(s: ConfigurationScope, sender: NodeId, message: Committed,
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
     only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
     _record_retired_nodes(s, message, now)
-    s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
+    s.in_force.file = message.config
+    s.in_force.nodes = message.nodes
+    s.changes.offer = None
     s.out.log(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
     s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
@@ -138,7 +142,8 @@ def _forget_failed_rollback(s: ConfigurationScope) -> None:
 
     Otherwise the status would mistake the new file for a completed rollback.
     """
-    last, offer = s.changes.last_rollback, s.changes.offer
+    last = s.changes.last_rollback
+    offer = s.changes.offer
     if last is None or last.config != s.in_force.file or offer is None:
         return
     if offer.cause not in (Cause.ROLLED_BACK.value, Cause.FOUND_NEWER.value):
@@ -245,14 +250,16 @@ def _eligible_files(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> lis
 
 
 def _begin_transaction(s: ConfigurationScope, request: Request) -> None:
-    version, here = s.changes.highest_version + 1, presence.node_name(s, s.me)
+    version = s.changes.highest_version + 1
+    here = presence.node_name(s, s.me)
     request = replace(request, named=change_requests.reserved_node_ids(s))
     s.transaction.begin(request, s.local_file.file, version, s.group.present, here, s.out)
 
 
 def _start_masters_own_change(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> None:
     """Start a change that no operator requested: a rollback, a repair of differing files, or a takeover's priority swap."""
-    file, agreed = s.local_file.file, s.in_force.file
+    file = s.local_file.file
+    agreed = s.in_force.file
     if s.changes.withdrawn is not None and now < s.changes.withdrawn.until:
         files = {node: agreed if s.changes.is_withdrawn(each) else each for node, each in files.items()}
     if file == agreed and s.changes.rollback is not None:
@@ -267,7 +274,7 @@ def _start_masters_own_change(s: ConfigurationScope, files: dict[NodeId, ConfigI
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
             _begin_transaction(s, Request(Cause.DIVERGED, BumpVersion()))
-        case Meaning.IN_FORCE if agreed.version < (least := recovered.required_config_version(s.replica.ledger)):
+        case Meaning.IN_FORCE if agreed.version < (least := forced_recovery.required_config_version(s.replica.ledger)):
             s.changes.highest_version = max(s.changes.highest_version, least - 1)
             _begin_transaction(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:

@@ -135,12 +135,15 @@ class LocalFile:
     def _set_current_file(self, cluster: Cluster) -> None:
         if cluster.id.version != self.file.version:
             self.replaced = self.file.version
-        self.file, self.cluster = cluster.id, cluster
+        self.file = cluster.id
+        self.cluster = cluster
 
     def set_target(self, target: ConfigId | None, now: Instant) -> None:
         """Set the corosync.conf that this node should fetch; None keeps the current file."""
         if target != self.target:
-            self.target, self.failures, self.ask_at = target, 0, now
+            self.target = target
+            self.failures = 0
+            self.ask_at = now
 
     def request_target_file(self, holders: Iterable[NodeId], now: Instant, out: Out) -> None:
         """Request the target file from a node that has the file. The request is repeated until the file arrives."""
@@ -151,13 +154,15 @@ class LocalFile:
 
     def retry_deadlines(self) -> list[Instant]:
         """Return the times of the next retries: requesting the target file, and raising the local file's version."""
-        asks, stale = self.target is not None and not self.busy, self.running > self.file.version
+        asks = self.target is not None and not self.busy
+        stale = self.running > self.file.version
         return [self.ask_at] * asks + [self.bump_at] * stale
 
     def on_file_requested(self, message: ConfigRequest, out: Out) -> None:
         """Send corosync.conf in reply to a member's request. Further requests are ignored while that multicast is in flight."""
         if message.of == self.me and message.config == self.file and self.serving != self.file:
-            self.serving, self.serve = self.file, out.new_ticket(Owner.LOCAL_FILE)
+            self.serving = self.file
+            self.serve = out.new_ticket(Owner.LOCAL_FILE)
             out.emit(ReadConfig(self.serve, self.file))
 
     def on_content_delivered(self, message: ConfigContent, sender: NodeId, out: Out) -> None:
@@ -168,7 +173,8 @@ class LocalFile:
 
     def start_install(self, config: ConfigId, text: bytes, out: Out) -> None:
         """Write `text` to the local corosync.conf. No other write may be in flight."""
-        self.writing, self.install = config, out.new_ticket(Owner.LOCAL_FILE)
+        self.writing = config
+        self.install = out.new_ticket(Owner.LOCAL_FILE)
         out.emit(InstallConfig(self.install, config, text))
 
     def on_offer_withdrawn(self, config: ConfigId, base: ConfigId, out: Out) -> None:
@@ -180,20 +186,23 @@ class LocalFile:
             self._start_restore(config, base, out)
 
     def _start_restore(self, config: ConfigId, base: ConfigId, out: Out) -> None:
-        self.withdraw, self.back = out.new_ticket(Owner.LOCAL_FILE), (config, base)
+        self.withdraw = out.new_ticket(Owner.LOCAL_FILE)
+        self.back = (config, base)
         out.emit(WithdrawConfig(self.withdraw, config, base))
 
     def roll_back_alone(self, base: ConfigId, members: tuple[NodeId, ...], out: Out) -> None:
         """Undo an administrator's change after a loss of quorum. There is no master, so each node restores its own file."""
         out.log(NoteCode.ROLLBACK, version=self.file.version, to=base.version, reason="quorum-lost")
-        self.reload_alone, self.alone = True, out.new_ticket(Owner.LOCAL_FILE)
+        self.reload_alone = True
+        self.alone = out.new_ticket(Owner.LOCAL_FILE)
         out.emit(PrepareConfig(self.alone, self.file, self.file.version + 1, RevertTo(base.version), members))
 
     def bump_version_if_behind(self, version: int, members: tuple[NodeId, ...], now: Instant, out: Out) -> None:
         """Raise the file's version if corosync has loaded a higher version. `version` must be a new, unused number."""
         if self.running > self.file.version and not self.busy and self.alone is None and now >= self.bump_at:
             self.bump_at = Instant(now + BUMP_AGAIN_MS)
-            self.reload_alone, self.alone = False, out.new_ticket(Owner.LOCAL_FILE)
+            self.reload_alone = False
+            self.alone = out.new_ticket(Owner.LOCAL_FILE)
             out.emit(PrepareConfig(self.alone, self.file, version, BumpVersion(), members))
 
     def on_action_finished(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing, out: Out) -> bool:

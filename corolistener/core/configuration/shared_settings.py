@@ -83,7 +83,8 @@ def on_settings_message(s: ConfigurationScope, sender: NodeId, message: OfSettin
 
 
 def _on_offer(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: Instant) -> None:
-    shared, own = s.shared, s.config.shared.id
+    shared = s.shared
+    own = s.config.shared.id
     _drop_stale_polls(s, now)
     if (offer.term, offer.base) != (_open_ledger_term(s), settings_row.recorded_version(s)):
         return
@@ -100,7 +101,8 @@ def _on_offer(s: ConfigurationScope, sender: NodeId, offer: SettingsOffer, now: 
 
 def _on_vote(s: ConfigurationScope, sender: NodeId, vote: SettingsVote) -> None:
     """Count only the first vote of a member. So no objection can follow the votes on which the master has acted."""
-    shared, poll = s.shared, s.shared.polls.get(vote.config)
+    shared = s.shared
+    poll = s.shared.polls.get(vote.config)
     if poll is None or poll.term != _open_ledger_term(s) or sender not in s.group.present or sender in poll.accepted:
         return
     if not vote.why:
@@ -121,7 +123,8 @@ def on_action_finished(s: ConfigurationScope, ticket: Ticket, outcome: Outcome, 
         if config in shared.polls and s.group.has_view:
             s.out.emit(Multicast(SettingsVote(config, why)))
         return True
-    shared.installing, shared.why = None, why
+    shared.installing = None
+    shared.why = why
     shared.failures += bool(why)
     shared.retry_at = Instant(now + s.config.timing.retry_delay_ms(shared.failures or 1))
     if why:
@@ -162,14 +165,18 @@ def rows_for_accepted_offer(s: ConfigurationScope) -> Rows:
 
 def advance_changes(s: ConfigurationScope, now: Instant) -> list[Instant]:
     """Follow the ledger's row, and advance this node's requests. Return the deadlines."""
-    shared, recorded = s.shared, settings_row.recorded_version(s)
+    shared = s.shared
+    recorded = settings_row.recorded_version(s)
     if recorded == s.config.shared.id == shared.agreed == NO_SETTINGS and not shared.proposals and not shared.polls:
         shared.unsure = False
         return []
     _drop_stale_polls(s, now)
     term = _open_ledger_term(s) if replication.committed_index(s) >= s.replica.version.index and s.group.settled else None
     if term is not None and recorded != shared.agreed:
-        shared.agreed, shared.failures, shared.why, shared.retry_at = recorded, 0, "", now
+        shared.agreed = recorded
+        shared.failures = 0
+        shared.why = ""
+        shared.retry_at = now
     _install_agreed_version(s, now)
     for number, proposal in list(shared.proposals.items()):
         _advance_proposal(s, number, proposal, term, now)
@@ -191,7 +198,8 @@ def _install_agreed_version(s: ConfigurationScope, now: Instant) -> None:
     """Install the committed version, even if this node's has a higher number: then a recovery has given that version up."""
     shared = s.shared
     if shared.agreed in (NO_SETTINGS, s.config.shared.id):
-        shared.failures, shared.why = 0, ""
+        shared.failures = 0
+        shared.why = ""
         s.out.told.pop("shared", None)
     elif shared.installing is None and now >= shared.retry_at and shared.agreed == settings_row.recorded_version(s):
         others = [node for node in s.group.present if node != s.me]
@@ -236,7 +244,8 @@ def _answer_conflict(s: ConfigurationScope, number: int) -> None:
 
 def _offer_initial_settings(s: ConfigurationScope, term: Version | None) -> None:
     """Offer this node's file once in each term while the ledger has no row: after `init`, or after the loss of the ledger."""
-    own, due = s.config.shared.id, term != s.shared.seeded and s.group.has_view
+    own = s.config.shared.id
+    due = term != s.shared.seeded and s.group.has_view
     if term is not None and due and s.shared.agreed == NO_SETTINGS != own:
         s.shared.seeded = term
         s.out.emit(Multicast(SettingsOffer(own, NO_SETTINGS, term)))
@@ -244,7 +253,8 @@ def _offer_initial_settings(s: ConfigurationScope, term: Version | None) -> None
 
 def _report_version_in_use(s: ConfigurationScope) -> None:
     """Tell the members which version this node uses: once in each term, and after each change."""
-    term, report = _open_ledger_term(s), SettingsReport(s.config.shared, s.shared.why)
+    term = _open_ledger_term(s)
+    report = SettingsReport(s.config.shared, s.shared.why)
     used = s.shared.agreed != NO_SETTINGS
     if used and term is not None and s.group.has_view and s.shared.told != (term, report):
         s.shared.told = term, report

@@ -106,8 +106,11 @@ class Transaction:
 
     def begin(self, request: Request, agreed: ConfigId, version: int, members: tuple[NodeId, ...], here: str, out: Out) -> None:
         """Start a transaction: compute the text of `request.change` from the agreed file. `here`: the name of this node."""
-        self.request, self.base, self.here = request, agreed, here
-        self.stage, self.ticket = Stage.PREPARING, out.new_ticket(Owner.TRANSACTION)
+        self.request = request
+        self.base = agreed
+        self.here = here
+        self.stage = Stage.PREPARING
+        self.ticket = out.new_ticket(Owner.TRANSACTION)
         assert request.change is not None
         out.emit(PrepareConfig(self.ticket, agreed, version, request.change, members, request.named))
 
@@ -115,21 +118,30 @@ class Transaction:
         self, cluster: Cluster, agreed: ConfigId, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out
     ) -> None:
         """Offer a file that this node already has, because an earlier master died before the file came into force."""
-        self.request, self.base, self.cluster = Request(Cause.FOUND_NEWER, None), agreed, cluster
+        self.request = Request(Cause.FOUND_NEWER, None)
+        self.base = agreed
+        self.cluster = cluster
         self._send_offer(members, now, timing, out)
 
     def abandon(self) -> None:
         """Drop the transaction, because this node is no longer master. The new master completes the change."""
-        self.stage, self.request, self.cluster, self.ticket = Stage.IDLE, None, None, None
+        self.stage = Stage.IDLE
+        self.request = None
+        self.cluster = None
+        self.ticket = None
         self.queue.clear()
 
     def _send_offer(self, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out) -> None:
         assert self.cluster is not None
         assert self.request is not None
-        self.stage, self.deadline, self.refusals, self.reloads = Stage.OFFERED, Instant(now + timing.transaction_ms), {}, 0
+        self.stage = Stage.OFFERED
+        self.deadline = Instant(now + timing.transaction_ms)
+        self.refusals = {}
+        self.reloads = 0
         self.refused = False
         self.asked = frozenset(members)
-        request, cluster = self.request, self.cluster
+        request = self.request
+        cluster = self.cluster
         out.log(NoteCode.OFFERED, version=cluster.id.version, sha=cluster.id.sha256[:8], cause=request.cause.value)
         offer = Offer(cluster.id, self.base, request.cause.value, cluster.nodes, request.asked_by, request.number)
         out.emit(Multicast(replace(offer, harmless=request.harmless)))
@@ -147,14 +159,17 @@ class Transaction:
         if self.stage is Stage.INSTALLING and not local_file.busy:
             self._on_install_ended(files, local_file, now, timing, out)
         if self.stage is Stage.ENDING and now >= self.deadline:
-            self.stage, self.request, self.cluster = Stage.IDLE, None, None
+            self.stage = Stage.IDLE
+            self.request = None
+            self.cluster = None
         if self.stage is not Stage.OFFERED or self.cluster is None:
             return
         stored = {node for node, file in files.items() if file == self.cluster.id}
         if (self.asked & set(files)) - stored - set(self.refusals) and now < self.deadline:
             return
         if quorum.is_reached_by(stored) and not (self.refused and self.request is not None and self.request.is_by_operator):
-            self.stage, self.ticket = Stage.RELOADING, out.new_ticket(Owner.TRANSACTION)
+            self.stage = Stage.RELOADING
+            self.ticket = out.new_ticket(Owner.TRANSACTION)
             out.emit(ReloadConfig(self.ticket, self.cluster.id))
             return
         self._withdraw_offer(self._describe_shortfall(stored, len(files), self.cluster.nodes), now, timing, out)
@@ -178,14 +193,17 @@ class Transaction:
         assert self.request is not None
         request = self.request
         out.emit(Multicast(Withdrawn(self.cluster.id, self.base, why, request.asked_by, request.number)))
-        self.stage, self.deadline = Stage.ENDING, Instant(now + timing.transaction_ms)
+        self.stage = Stage.ENDING
+        self.deadline = Instant(now + timing.transaction_ms)
         if not request.is_by_operator:
             self._schedule_retry(now, timing)
 
     def on_result_delivered(self, config: ConfigId) -> None:
         """End the transaction, because its commit or withdrawal was delivered."""
         if self.stage is Stage.ENDING and self.cluster is not None and self.cluster.id == config:
-            self.stage, self.request, self.cluster = Stage.IDLE, None, None
+            self.stage = Stage.IDLE
+            self.request = None
+            self.cluster = None
 
     def _schedule_retry(self, now: Instant, timing: Timing) -> None:
         self.failures += 1
@@ -203,7 +221,8 @@ class Transaction:
         elif outcome.result is not Result.DONE or outcome.cluster is None or local_file.busy:
             self._abort_with_error(outcome.why or outcome.result.value, now, timing, out)
         else:
-            self.cluster, self.stage = outcome.cluster, Stage.INSTALLING
+            self.cluster = outcome.cluster
+            self.stage = Stage.INSTALLING
             self.request = self.request and replace(self.request, harmless=("ring", "same") in outcome.facts)
             local_file.start_install(outcome.cluster.id, outcome.text, out)
         return True
@@ -229,7 +248,10 @@ class Transaction:
         if not done:
             self._withdraw_offer(f"corosync did not reload: {outcome.why or outcome.result.value}", now, timing, out)
             return
-        request, cluster = self.request, self.cluster
-        self.stage, self.deadline, self.failures = Stage.ENDING, Instant(now + timing.transaction_ms), 0
+        request = self.request
+        cluster = self.cluster
+        self.stage = Stage.ENDING
+        self.deadline = Instant(now + timing.transaction_ms)
+        self.failures = 0
         watched = request.may_cost_nodes
         out.emit(Multicast(Committed(cluster.id, self.base, cluster.nodes, watched, request.asked_by, request.number)))

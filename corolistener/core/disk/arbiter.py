@@ -50,7 +50,10 @@ def bid_or_erase_mark(s: DiskScope, behind: Collection[NodeId], now: Instant) ->
     """Bid while the members are a half, and erase the mark in a majority. `behind`: the nodes that are not in sync."""
     arbiter = s.arbiter
     if not s.local_file.cluster.arbiter:
-        arbiter.claim, arbiter.won, arbiter.absent, arbiter.refusal = None, NOBODY, NOBODY, ""
+        arbiter.claim = None
+        arbiter.won = NOBODY
+        arbiter.absent = NOBODY
+        arbiter.refusal = ""
         arbiter.beaten = False
     elif s.group.settled and s.me in s.group.peers:
         side = _responsive_members(s)
@@ -93,7 +96,10 @@ def _track_other_half(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> 
     """Begin anew if the other half has changed."""
     arbiter = s.arbiter
     if absent != arbiter.absent:
-        arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
+        arbiter.absent = absent
+        arbiter.bid = NOBODY
+        arbiter.tries = 0
+        arbiter.refusal = ""
         arbiter.beaten = False
         arbiter.bid_at = Instant(now + YIELD_MS * should_yield_first_ballot(s, absent))
         if s.departure.emptying is not None:
@@ -106,8 +112,14 @@ def _track_other_half(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> 
 
 def should_yield_first_ballot(s: DiskScope, absent: frozenset[NodeId]) -> bool:
     """Return whether the other half has the preferred node, and that node may be bidding."""
-    prefer, nodes = s.config.disk.prefer if s.config.disk is not None else "", all_voters(s)
-    named = s.arbiter.master if prefer == "master" else NodeId(int(prefer)) if prefer.isdigit() else None
+    prefer = s.config.disk.prefer if s.config.disk is not None else ""
+    nodes = all_voters(s)
+    if prefer == "master":
+        named = s.arbiter.master
+    elif prefer.isdigit():
+        named = NodeId(int(prefer))
+    else:
+        named = None
     node = named if named is not None and named in nodes else min(nodes)
     marked = s.arbiter.claim is not None and node in s.arbiter.claim.mark
     return node in absent and not (marked or node in s.group.ring_nodes or s.group.gone.get(node) == "farewell")
@@ -218,9 +230,11 @@ def describe_mark_against_half(s: DiskScope, claims: dict[NodeId, Claim], side: 
 
 
 def _advance_ballot(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
-    arbiter, mine = s.arbiter, claims[s.me]
+    arbiter = s.arbiter
+    mine = claims[s.me]
     if arbiter.bid and is_outbid(s, claims):
-        arbiter.bid, arbiter.tries = NOBODY, arbiter.tries + 1
+        arbiter.bid = NOBODY
+        arbiter.tries = arbiter.tries + 1
         lower = sum(node < s.me for node in claims)
         arbiter.bid_at = Instant(now + lower * s.config.timing.retry_delay_ms(arbiter.tries, RETRY_MS))
     if not arbiter.bid:
@@ -263,7 +277,8 @@ def is_barred_from_winning(s: DiskScope) -> bool:
 
 def _erase_synced_from_mark(s: DiskScope, in_sync: frozenset[NodeId], now: Instant) -> None:
     """Take the members out of the mark, once a majority has stored that they are in sync."""
-    arbiter, claim = s.arbiter, s.arbiter.claim or Claim()
+    arbiter = s.arbiter
+    claim = s.arbiter.claim or Claim()
     if not s.disk.life or not is_committed_with_majority(s, in_sync):
         return
     mark = tuple(node for node in claim.mark if node not in in_sync and node in all_voters(s))
@@ -281,7 +296,8 @@ def is_committed_with_majority(s: DiskScope, in_sync: frozenset[NodeId]) -> bool
 
 def _set_claim(s: DiskScope, claim: Claim, now: Instant) -> None:
     """Change the claim. A vote that was won ends first, because it rests on the former claim."""
-    s.arbiter.claim, s.arbiter.won = claim, NOBODY
+    s.arbiter.claim = claim
+    s.arbiter.won = NOBODY
     s.disk.beat_at = now
 
 
@@ -293,7 +309,8 @@ def _set_refusal(s: DiskScope, why: str) -> None:
 
 def _update_device_vote(s: DiskScope) -> None:
     """Tell corosync for which rings the device votes. A new process leaves the former one's vote alone while it bids."""
-    arbiter, cluster = s.arbiter, s.local_file.cluster
+    arbiter = s.arbiter
+    cluster = s.local_file.cluster
     bidding = not s.group.formed_once or (arbiter.undecided and not arbiter.refusal)
     if cluster.arbiter and (arbiter.registered or not bidding):
         nodes = Whole.from_votes({each.id: each.votes for each in cluster.nodes}, 0)

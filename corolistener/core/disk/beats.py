@@ -10,6 +10,8 @@ life. No member is fenced only because it has lost its path.
 Both sides beat faster after a loss, because request, promise, answer and second reading would otherwise take a beat each.
 """
 
+from dataclasses import replace
+
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import LeaseExpired
 from corolistener.core.model.disk import Cell, Mail, Reading
@@ -30,11 +32,13 @@ UNKNOWN = "unknown"
 
 def start_beat_if_due(s: DiskScope, now: Instant) -> None:
     """Begin the next beat if it is due. The first beat of a process only reads."""
-    config, disk = s.config.disk, s.disk
+    config = s.config.disk
+    disk = s.disk
     if config is None or s.mode is Mode.LEFT or s.guard.detached or s.guard.diskless:
         return
     if disk.ticket is None and now >= disk.beat_at:
-        disk.ticket, disk.began = s.out.new_ticket(Owner.DISK), now
+        disk.ticket = s.out.new_ticket(Owner.DISK)
+        disk.began = now
         disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
         disk.sequence = disk.sequence + 1 if is_own_life_on_disk(s) else 1
         disk.writing = _build_own_cell(s, now) if disk.life else None
@@ -52,10 +56,15 @@ def is_own_life_on_disk(s: DiskScope) -> bool:
 
 def mark_slow_if_overdue(s: DiskScope, now: Instant) -> None:
     """Count the path as slow if the beat in flight is overdue. It is lost only when a single call takes `stale_ms`."""
-    disk = s.disk
-    if disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why):
-        disk.slow, disk.turn = True, disk.turn + 1
+    if has_become_slow(s, now):
+        s.disk.slow = True
         s.out.log(NoteCode.DISK_SLOW, limit_ms=overdue_after_ms(s))
+
+
+def has_become_slow(s: DiskScope, now: Instant) -> bool:
+    """Return whether the beat in flight is overdue, and the path still counts as healthy."""
+    disk = s.disk
+    return disk.ticket is not None and now >= disk.began + overdue_after_ms(s) and not (disk.slow or disk.why)
 
 
 def next_deadline(s: DiskScope) -> Instant | None:
@@ -121,7 +130,8 @@ def _request_cells_to_write(s: DiskScope) -> tuple[Mail, ...]:
 
 def on_beat_finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take in the result of a beat."""
-    disk, reading = s.disk, outcome.disk
+    disk = s.disk
+    reading = outcome.disk
     disk.ticket = None
     if outcome.result is not Result.DONE or reading is None:
         _record_failure(s, outcome.why or outcome.result.value)
@@ -134,6 +144,19 @@ def on_beat_finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instan
     return True
 
 
+def repeats_last_beat(s: DiskScope, outcome: Outcome) -> bool:
+    """Return whether a beat has found what the last one found: the members' cells, changed only in their sequences."""
+    disk = s.disk
+    reading = outcome.disk
+    if outcome.result is not Result.DONE or reading is None or disk.why or disk.slow or disk.read_at is None:
+        return False
+    if reading.mail or disk.mail or reading.unreadable or disk.unreadable or disk.writing not in reading.cells:
+        return False
+    if not {cell.node for cell in reading.cells} == disk.cells.keys() == s.group.peers.keys():
+        return False
+    return all(replace(cell, sequence=disk.cells[cell.node].sequence) == disk.cells[cell.node] for cell in reading.cells)
+
+
 def _is_foreign_disk(s: DiskScope, reading: Reading) -> bool:
     """Return True if the cells of the other nodes all name another cluster."""
     named = {cell.cluster for cell in reading.cells if cell.node != s.me}
@@ -141,18 +164,19 @@ def _is_foreign_disk(s: DiskScope, reading: Reading) -> bool:
 
 
 def _record_reading(s: DiskScope, reading: Reading, now: Instant) -> None:
-    disk, ours = s.disk, cluster_id(s)
+    disk = s.disk
+    ours = cluster_id(s)
     cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
     if disk.why or (now >= disk.began + overdue_after_ms(s) and disk.took_ms < overdue_after_ms(s)):
         disk.back_at = now
     disk.before, disk.cells = disk.cells, cells
     disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
-    disk.mail, disk.file = {mail.node: mail for mail in reading.mail}, reading.file
+    disk.mail = {mail.node: mail for mail in reading.mail}
+    disk.file = reading.file
     for node, cell in cells.items():
         if cell.rank > disk.ranks.setdefault(node, cell.rank) or _moves_after_reformat(disk.before.get(node), cell):
-            disk.ranks[node], disk.moved[node] = cell.rank, now
-        disk.turn += bool(cell.answered)
-    disk.turn += s.arbiter.undecided
+            disk.ranks[node] = cell.rank
+            disk.moved[node] = now
     _record_takeover_signs(s, now)
 
 
@@ -194,27 +218,33 @@ def _is_other_quorum_ruled_out(s: DiskScope, now: Instant) -> bool:
 
 def _verify_own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
-    disk, own = s.disk, s.disk.cells.get(s.me)
+    disk = s.disk
+    own = s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
-        disk.turn += disk.read_at is None  # the members wait for the first report of the path
-        disk.read_at, disk.took_ms = disk.began, now - disk.began
+        disk.read_at = disk.began
+        disk.took_ms = now - disk.began
         # half, so that a beat near the limit does not flap
         if disk.why or (disk.slow and disk.took_ms < overdue_after_ms(s) // 2):
             if disk.is_loss_logged or disk.slow:
                 s.out.log(NoteCode.DISK_BACK)
-            disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
+            disk.why = ""
+            disk.slow = False
             disk.is_loss_logged = False
         return
     if disk.writing is not None:
         _record_failure(s, "this node's cell is not as it was written")
     else:
-        disk.beat_at, disk.turn = now, disk.turn + 1
+        disk.beat_at = now
     if not disk.life:
-        disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
+        if own is not None:
+            disk.promise.inherit(own.promised)
+        else:
+            disk.promise.inherit(UNKNOWN if s.me in disk.unreadable else "")
         s.arbiter.inherit_claim(own.claim if own is not None else None)
     later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
     if later > disk.life:
-        disk.life, disk.sequence = later, 0
+        disk.life = later
+        disk.sequence = 0
 
 
 def _record_failure(s: DiskScope, why: str) -> None:
@@ -224,8 +254,6 @@ def _record_failure(s: DiskScope, why: str) -> None:
     if not (disk.is_loss_logged or awaits_ledger):
         s.out.log(NoteCode.DISK_LOST, why=why)
         disk.is_loss_logged = True
-    if not disk.why:
-        disk.turn += 1
     disk.why = why
     disk.slow = False
 

@@ -37,7 +37,9 @@ def report_and_track_paths(s: DiskScope, now: Instant) -> None:
     """Report this node's path when it has changed, and log the members that have lost theirs."""
     disk = s.disk
     if s.guard.diskless:  # forget the disk of a former state file
-        disk.slow, disk.reports, disk.apart = False, {}, {}
+        disk.slow = False
+        disk.reports = {}
+        disk.apart = {}
     if not s.has_disk:
         return
     _report_own_path(s)
@@ -49,7 +51,7 @@ def report_and_track_paths(s: DiskScope, now: Instant) -> None:
 
 
 class DiskReportKey(NamedTuple):
-    """Memo key: this node reports its path again when the key changes."""
+    """This node reports its path again when the key changes."""
 
     report: DiskReport
     epoch: Epoch

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.disk import Cell, Claim, Mail
-from corolistener.core.model.memo import LastSeen
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.messages import DiskReport
 from corolistener.ids import Instant, NodeId, Ticket
@@ -28,18 +28,23 @@ class Promise:
 
     def update_standing(self, leased: bool, admitted: bool, quorate: bool, now: Instant) -> None:
         """Record this node's standing. A lease ends the giving up, and admission ends the promise."""
-        self.rejoining = None if leased or not quorate else now if self.rejoining is None else self.rejoining
+        if leased or not quorate:
+            self.rejoining = None
+        elif self.rejoining is None:
+            self.rejoining = now
         if leased:
             self.since = None
         if admitted:
-            self.token, self.admitted = "", True
+            self.token = ""
+            self.admitted = True
 
     def inherit(self, token: str) -> None:
         """Take over the promise of a former process. It only binds: no VM is given up for it."""
         self.token = self.token or ("" if self.admitted else token)
 
     def give(self, token: str, now: Instant) -> None:
-        self.token, self.kept = token, False
+        self.token = token
+        self.kept = False
         self.since = now if self.since is None else self.since
 
     def set_kept(self, kept: bool) -> bool:
@@ -113,7 +118,6 @@ class DiskState:
     - `spared_at`: when the disk last showed that no other node has taken this node's VMs.
     - `alone_at`: when it last showed no other node that moves and has a lease. `back_at`: when it answered after an outage.
     - `written_off`: True if the last reading showed a node that has a lease, and a proof that this node runs nothing.
-    - `turn`: counts the readings that need a full pass.
 
     Paths (core/disk/paths):
     - `reports`: what each member has reported about its own path.
@@ -145,7 +149,6 @@ class DiskState:
     alone_at: Instant = Instant(0)
     back_at: Instant | None = None
     written_off: bool = False
-    turn: int = 0
 
     reports: dict[NodeId, DiskReport] = field(default_factory=dict)
     apart: dict[NodeId, Instant] = field(default_factory=dict)
@@ -164,7 +167,8 @@ class DiskState:
 
     def speed_up_beats(self, now: Instant, for_ms: int) -> None:
         """Beat at once, and quickly for the next `for_ms`, because another node waits or may be about to write."""
-        self.beat_at, self.hurry_until = now, Instant(now + for_ms)
+        self.beat_at = now
+        self.hurry_until = Instant(now + for_ms)
 
     def set_poison_requests(self, requests: dict[NodeId, Mail] | None) -> None:
         """Set the poison requests that the request cells must hold; None if this node must not write them."""

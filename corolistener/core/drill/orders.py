@@ -9,7 +9,7 @@ the proof. If nothing ends the lock early, it gets twice the NFS server's lock t
 agent runs, and the drilled node lives, the master stores that as a failure.
 """
 
-from corolistener.core.drill import prospect
+from corolistener.core.drill import preconditions
 from corolistener.core.fencing import drill_results
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
@@ -21,7 +21,7 @@ from corolistener.core.protocol.events import DrillAsked, DrillPrepared
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.core.status.scope import StatusScope
-from corolistener.core.vms.watchdog import device, retiming
+from corolistener.core.vms.watchdog import device, timeout_changes
 from corolistener.ids import Instant, NodeId
 
 STARVE_MS = 2000
@@ -114,16 +114,16 @@ def _obey_and_echo(s: StatusScope, order: DrillOrder, now: Instant) -> Instant:
 
 def _why_must_not_go_down(s: StatusScope, now: Instant) -> str:
     """Return why this node must not go down now, or ''."""
-    if why := prospect.why_drill_is_refused(s, s.me) or _why_still_in_use(s):
+    if why := preconditions.why_drill_is_refused(s, s.me) or _why_still_in_use(s):
         return why
     if s.mode is not Mode.RUNNING or not s.lease.is_valid(now) or replication.committed_index(s) < s.replica.version.index:
         return "the members have not settled"
-    if prospect.failover_gaps(s, s.me):
+    if preconditions.failover_gaps(s, s.me):
         return "the cluster could not bear its loss"
     probation = s.changes.probation
     if s.changes.offer is not None or (probation is not None and now < probation.until):
         return "its loss would undo a recent change of corosync.conf"
-    if not device.may_announce_watchdog(s) or retiming.needs_new_timeout(s):
+    if not device.may_announce_watchdog(s) or timeout_changes.needs_new_timeout(s):
         return "it arms its watchdog"
     return "it writes its caches out" if s.drill.locked is None else ""
 

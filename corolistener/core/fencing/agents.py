@@ -7,7 +7,7 @@ QEMU is not started while the proof is awaited, because it opens and locks the d
 written earlier, but takes less than a twentieth of the failover.
 """
 
-from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import drill_results, holds, kinds, proofs, schedule, start_grace, surviving_half, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -32,7 +32,7 @@ def reconcile_fence_agents(s: FencingScope, now: Instant) -> None:
     _drop_stale_requests(s)
     if replication.is_quorate_but_cannot_commit(s) and _is_quorum_undecided(s):
         return  # an agent's success must outlast that moment
-    if not (alone.is_leading_half(s, now) if replication.is_quorate_but_cannot_commit(s) else s.role.acting):
+    if not (surviving_half.is_leading_half(s, now) if replication.is_quorate_but_cannot_commit(s) else s.role.acting):
         s.fencing.drop_pending_retries()
     elif (sync.can_half_be_quorate(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
         return  # the master keeps its lease until the new ring has been counted, but may be the part that loses
@@ -81,7 +81,9 @@ def next_deadlines(s: FencingScope) -> list[Instant]:
 
 
 def fence_lost_nodes(s: FencingScope, now: Instant) -> None:
-    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
+    vms = s.config.vms
+    fencing = s.fencing
+    ledger = s.replica.ledger
     if ProofKind.AGENT not in vms.proofs:
         return
     fencing.requested -= {
@@ -102,7 +104,9 @@ def _nodes_to_fence(s: FencingScope) -> list[NodeId]:
 
     An agent that has failed its drill may switch another machine off.
     """
-    vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
+    vms = s.config.vms
+    fencing = s.fencing
+    ledger = s.replica.ledger
     gone = sorted({*proofs.nodes_needing_proof(s), *fencing.requested})
     gone = [node for node in gone if not drill_results.has_failed(ledger, node, drill_results.AGENT)]
     return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proof_about(n) is None]
@@ -110,14 +114,17 @@ def _nodes_to_fence(s: FencingScope) -> list[NodeId]:
 
 def _advance_attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Check the result if the node's fence agent has succeeded. Otherwise run the agent when the next attempt is due."""
-    fencing, ledger = s.fencing, s.replica.ledger
+    fencing = s.fencing
+    ledger = s.replica.ledger
     attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
     if attempt.done_at is not None:
         _accept_success_or_retry(s, node, attempt, now)
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None:
         if not schedule.is_agent_useful(s, node) or vm_witness.check_agents_must_wait(s, node, now):
             return
-        attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.new_ticket(Owner.AGENTS), False
+        attempt.boot = ledger.known[node].boot
+        attempt.ticket = s.out.new_ticket(Owner.AGENTS)
+        attempt.cancelled = False
         attempt.ordered = node in fencing.requested or node in s.drill.struck
         s.out.log(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.emit(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))

@@ -4,7 +4,7 @@ Each is an upper limit that holds unless a further fault comes: a fence agent or
 proof sooner. None means that this node knows no limit. An agent gives none, because it may hang or fail.
 """
 
-from corolistener.core.fencing import alone, holds, schedule, side, start_grace
+from corolistener.core.fencing import holds, schedule, side, start_grace, surviving_half
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import verdict
@@ -26,7 +26,7 @@ def proof_expected_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | 
     """Return by when the master has a proof about a lost node. A half records the proofs about all missing nodes at once."""
     nodes = {node}
     if replication.is_quorate_but_cannot_commit(s):
-        nodes.update(each for each in sync.absent_in_sync_nodes(s) if alone.proof_about(s, each, now) is None)
+        nodes.update(each for each in sync.absent_in_sync_nodes(s) if surviving_half.proof_about(s, each, now) is None)
     limits = [_timeout_ends_by(s, each, now) for each in nodes]
     return None if None in limits else max(filter(None, limits))
 
@@ -72,7 +72,7 @@ def _has_master_same_timeouts(s: FencingScope, master: NodeId, node: NodeId) -> 
 
 def _can_master_record_proofs(s: FencingScope, now: Instant) -> bool:
     if replication.is_quorate_but_cannot_commit(s):
-        return alone.is_leading_half(s, now)
+        return surviving_half.is_leading_half(s, now)
     if verdict.judge_ledger(side.member_facts(s)) != verdict.ACTS:
         return False
     return replication.committed_index(s) >= 0 and s.replica.ledger.panic is None

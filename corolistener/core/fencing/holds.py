@@ -4,9 +4,9 @@ The timeouts about a node's VMs count from the last moment at which it may have 
 cannot renew it while this node has a lease. About a node in this ring, only this node's keeper knows.
 
 In a pair, a commit needs both daemons, so the healthy node could not even restart its own VMs beside a held node. It therefore
-goes on alone (core/fencing/alone), with the tie-breaker's vote, one deadline after the held node's daemon has left the view. By
-then that daemon has had no lease for longer than the watchdog's timeout. So neither it nor a new daemon is current (safety rule
-25). No proof is needed, because no VM of the held node moves.
+goes on alone (core/fencing/surviving_half), with the tie-breaker's vote, one deadline after the held node's daemon has left the
+view. By then that daemon has had no lease for longer than the watchdog's timeout. So neither it nor a new daemon is current
+(safety rule 25). No proof is needed, because no VM of the held node moves.
 """
 
 from dataclasses import replace
@@ -17,7 +17,7 @@ from corolistener.core.membership import presence
 from corolistener.core.model import origin
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift, vm_name_tag
-from corolistener.core.model.hold.own import announces_holds
+from corolistener.core.model.hold.local_hold import announces_holds
 from corolistener.core.model.hold.records import NEVER, Sighting
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode

@@ -102,7 +102,7 @@ def valid_proof_kinds(vms: VmConfig, weak: str, incoming: bool = False, unstored
 
     - `weak`: why the node's clock can stop, or ''.
     - `incoming`: True if a VM is moving to the node.
-    - `unstored`: True if the node's daemon may not know that one of its VMs is managed (core/ledger/adopted).
+    - `unstored`: True if the node's daemon may not know that one of its VMs is managed (core/ledger/adoption_marks).
     """
     stops = bool(weak) and not vms.weak_watchdogs
     listed = (KINDS[kind] for kind in vms.proofs if not (unstored and KINDS[kind].needs_rows))

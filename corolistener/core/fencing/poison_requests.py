@@ -12,7 +12,7 @@ its term, because a member may hang. No request is sent in a panic.
 """
 
 from corolistener.core.disk import beats
-from corolistener.core.fencing import alone, proofs, schedule, start_grace
+from corolistener.core.fencing import proofs, schedule, start_grace, surviving_half
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
@@ -27,11 +27,14 @@ def send_and_check_requests(s: FencingScope, now: Instant) -> None:
     """On the master: ask the lost nodes, and record their answers as evidence."""
     if not s.has_disk:
         return
-    decides = (s.role.acting and s.replica.open) or alone.is_leading_half(s, now)  # otherwise the answer would be of no use
+    decides = (s.role.acting and s.replica.open) or surviving_half.is_leading_half(
+        s, now
+    )  # otherwise the answer would be of no use
     if not (decides and s.quorate and s.group.settled):
         s.disk.set_poison_requests(None)
         return
-    fencing, at = s.fencing, s.replica.version
+    fencing = s.fencing
+    at = s.replica.version
     for node in _nodes_to_ask(s, now):
         fencing.tokens[node] = new_token(s)
         s.out.log(NoteCode.POISON_SENT, node=node)
@@ -72,7 +75,8 @@ def new_token(s: FencingScope) -> str:
 
 def is_answered(s: FencingScope, mail: Mail) -> bool:
     """Return True if one process of the node has answered this request in the last two readings."""
-    first, second = s.disk.before.get(mail.node), s.disk.cells.get(mail.node)
+    first = s.disk.before.get(mail.node)
+    second = s.disk.cells.get(mail.node)
     if first is None or second is None:
         return False
     return first.incarnation == second.incarnation and first.answered == second.answered == mail.token

@@ -2,7 +2,7 @@
 
 from corolistener.core.fencing import drill_results, holds, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
+from corolistener.core.ledger import adoption_marks, member_reports, replication, settings_row, sync
 from corolistener.core.membership import old_daemons, presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, RestartAnnounced, ViewFormed
 from corolistener.core.model import arming
@@ -102,7 +102,7 @@ def _suitable_kinds(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if s.config.xapi is not None:
         return kinds.proof_kinds_for_xapi(s.config.vms, s.replica.ledger.known[node])
     return kinds.valid_proof_kinds(
-        s.config.vms, weak, member_reports.has_incoming_vm(s, node), bool(adopted.unstored_rows(s, node))
+        s.config.vms, weak, member_reports.has_incoming_vm(s, node), bool(adoption_marks.unstored_rows(s, node))
     )
 
 
@@ -158,7 +158,8 @@ def on_view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
 def on_farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
-    sender, peer = fact.node, s.group.peers.get(fact.node)
+    sender = fact.node
+    peer = s.group.peers.get(fact.node)
     if peer is None or not sync.does_farewell_count(s, sender):
         return
     if not member_reports.has_incoming_vm(s, sender) and _are_all_vms_suspended(s, sender, peer.inventory):
@@ -173,7 +174,7 @@ def _are_all_vms_suspended(s: FencingScope, node: NodeId, inventory: Inventory) 
     rows = s.replica.ledger
     if not rows.at.get(node):
         return True
-    omitted = (row for row in adopted.unstored_rows(s, node) if inventory.instance_of(row.vm) is None)
+    omitted = (row for row in adoption_marks.unstored_rows(s, node) if inventory.instance_of(row.vm) is None)
     if not all(member_reports.has_seen_current_row(s, row.vm.name, node) for row in omitted):
         return False
     mine = [each for each in inventory.instances if rows.row_of(each.vm) is not None]

@@ -8,7 +8,7 @@
 | When may the master run a fence agent? | `agent_allowed_at` |
 
 A time that is not after `now` means "at once". A later time may still move, for example while the node shows signs of life.
-`half` is True if the members need the proof to go on alone (core/fencing/alone).
+`half` is True if the members need the proof to go on alone (core/fencing/surviving_half).
 
 If no member has the storage for any VM of a lost node, agents and poison requests wait until `start_grace_s` after the storage
 is back, unless a database needs the proof (safety rule 41).

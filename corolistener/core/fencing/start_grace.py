@@ -59,7 +59,8 @@ def track_quorum_outage(s: FencingScope, now: Instant) -> Instant | None:
 
 def start_or_extend_grace(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
     """Start or extend the startup grace period of each node in `owed` that no member has seen. Call only with a lease."""
-    fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
+    fencing = s.fencing
+    grace_ms = s.config.timing.start_grace_ms
     for node in owed:
         _spare_if_futile(s, node, now)
         if node in fencing.met:
@@ -80,7 +81,8 @@ def latest_grace_end(s: FencingScope, awaited: Awaited) -> Instant:
 
 def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Spare a node while no member has the storage for its VMs, and for a grace period after that. Its port may be later."""
-    members, futile = s.group.present, s.fencing.futile
+    members = s.group.present
+    futile = s.fencing.futile
     was = node in futile
     futile.discard(node)
     if node not in s.holders.unattended and all(storage.failures_on_node(s, member) for member in members):

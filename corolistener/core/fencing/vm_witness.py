@@ -54,7 +54,8 @@ def _end_round(s: FencingScope, node: NodeId, hearing: Hearing, now: Instant) ->
         if now >= hearing.asked_at + AGAIN_MS:
             _start_round(s, node, hearing, now)
         return
-    hearing.over, results = True, [each for _, each in sorted(hearing.results.items())]
+    hearing.over = True
+    results = [each for _, each in sorted(hearing.results.items())]
     unknown = [vm for vm in _vms_to_ping(s, node) if all(vm.name in each.unknown for each in results)]
     why = next((each.why for each in results if each.why), "")
     s.out.log(NoteCode.WITNESS_SILENT, node=node, vms=len(_vms_to_ping(s, node)), unknown=len(unknown), why=why)
@@ -121,7 +122,9 @@ def why_agents_wait(s: FencingScope, node: NodeId) -> str:
     hearing = s.hearings.get(node)
     if hearing is None or hearing.over or s.pace.last_step >= hearing.until or not (alive := _answering_vms(s, hearing)):
         return ""
-    name, answer = presence.node_name(s, node), f"{len(alive)} of its VMs answer{'s' * (len(alive) == 1)}"
+    name = presence.node_name(s, node)
+    verb = "answers" if len(alive) == 1 else "answer"
+    answer = f"{len(alive)} of its VMs {verb}"
     if node in s.group.ring_nodes:
         return f"{name} has no working daemon but {answer}"
     return f"{name} is not in the ring but {answer}: network partition?"

@@ -5,7 +5,7 @@ from dataclasses import replace
 from corolistener.core.ledger import replication
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import admission, cluster_identity, votes
-from corolistener.core.model.hold.own import announces_holds
+from corolistener.core.model.hold.local_hold import announces_holds
 from corolistener.core.model.hold.records import NEVER, Permit, Voters, end_after_duration_change
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import SetPermit

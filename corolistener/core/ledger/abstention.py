@@ -21,7 +21,7 @@ old ledger would be a majority together with the third node.
 from collections.abc import Collection
 
 from corolistener.core.disk import arbiter
-from corolistener.core.ledger import adopted, state_disk, sync
+from corolistener.core.ledger import adoption_marks, state_disk, sync
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.ledger.witnesses import Enough
 from corolistener.core.model.rows import Rows
@@ -38,7 +38,8 @@ PROBED_FAILURES = 6
 def update_abstention(s: LedgerScope, enough: Enough, told: Enough, now: Instant) -> None:
     """Begin or end this node's abstention. `enough` and `told` are `can_commit` and `intersects_every_quorum` of
     replication."""
-    mine, peer = s.replica.abstention, s.group.peers.get(s.me)
+    mine = s.replica.abstention
+    peer = s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
     if state_disk.is_failing(s):
@@ -47,7 +48,8 @@ def update_abstention(s: LedgerScope, enough: Enough, told: Enough, now: Instant
     elif mine.binds and _has_stored_withdrawal(s):
         mine.binds = False
     if mine.noted != mine.binds and mine.ticket is None and now >= mine.retry_at:
-        mine.ticket, mine.noted = s.out.new_ticket(Owner.ABSTENTION), None
+        mine.ticket = s.out.new_ticket(Owner.ABSTENTION)
+        mine.noted = None
         mine.noting = mine.binds
         s.out.emit(NoteAbstention(mine.ticket, mine.binds))
     if peer.abstains != may_announce(s) and s.group.sent is None:
@@ -56,7 +58,8 @@ def update_abstention(s: LedgerScope, enough: Enough, told: Enough, now: Instant
 
 def next_deadlines(s: LedgerScope) -> list[Instant]:
     """Return when to look again while an abstention begins or ends. It waits for beats and heartbeats, which cause no pass."""
-    mine, peer = s.replica.abstention, s.group.peers.get(s.me)
+    mine = s.replica.abstention
+    peer = s.group.peers.get(s.me)
     changing = mine.binds and peer is not None and not (peer.abstains and state_disk.is_failing(s))
     return [mine.retry_at, Instant(s.pace.last_step + s.config.timing.heartbeat_ms)] if changing else [mine.retry_at]
 
@@ -81,7 +84,7 @@ def may_announce(s: LedgerScope) -> bool:
 def _has_stored_withdrawal(s: LedgerScope) -> bool:
     """Return whether this node has stored every term that its abstention can have caused."""
     silent = not s.group.peers[s.me].abstains and s.group.sent is None and not s.out.hello
-    return silent and s.replica.committed >= 0 and adopted.has_stored_term(s, s.me)
+    return silent and s.replica.committed >= 0 and adoption_marks.has_stored_term(s, s.me)
 
 
 def _others_with_working_disks(s: LedgerScope) -> set[NodeId]:

@@ -2,7 +2,7 @@
 
 The ledger identifies a definition by its SHA-256. A node that finds a new definition stores it and sends it to all members. The
 node's VM report refers to the definition only after that message was delivered. Every node writes a definition to disk before
-the ledger row that refers to it (core/ledger/writing), so a node with the row also has the definition. A node that was away
+the ledger row that refers to it (core/ledger/persistence), so a node with the row also has the definition. A node that was away
 requests the missing definitions from the present members.
 
 A node that has joined too late for a new definition waits for it before it acknowledges the row. Otherwise the row could be
@@ -85,11 +85,6 @@ class DefinitionStore:
     sweep_at: Instant | None = None
     sweeping: SweepDefinitions | None = None
 
-    def is_routine_write_outcome(self, ticket: Ticket, outcome: Outcome) -> bool:
-        """Return True if the action `ticket` has written definitions successfully, and none of them must be multicast."""
-        written = self.writing.get(ticket)
-        return written is not None and outcome.result is Result.DONE and self.to_multicast.isdisjoint(written)
-
     def on_definitions_listed(self, event: DefinitionsListed) -> None:
         """Load the list of definitions on disk. Do not send them again, because they were multicast when first stored."""
         self.on_disk |= set(event.definitions)
@@ -127,7 +122,8 @@ class DefinitionStore:
             self._queue_for_writing(text)
         self._write_next_batch(out)
         if self.awaited and self.missing.isdisjoint(self.awaited):
-            self.awaited, self.ask_at = (), Instant(0)
+            self.awaited = ()
+            self.ask_at = Instant(0)
         return news
 
     def _queue_for_writing(self, message: Definition) -> None:
@@ -155,7 +151,8 @@ class DefinitionStore:
         keys, most = (together, WRITE_MOST) if together else (list(self.unwritten), 1)
         own = [] if self.to_multicast.isdisjoint(self.unwritten) else [key for key in keys if key in self.to_multicast]
         many = (own + [key for key in keys[:most] if key not in self.to_multicast])[:most]
-        ticket, texts = out.new_ticket(Owner.DEFINITIONS), {key: self.unwritten.pop(key) for key in many}
+        ticket = out.new_ticket(Owner.DEFINITIONS)
+        texts = {key: self.unwritten.pop(key) for key in many}
         self.writing[ticket] = texts
         out.emit(KeepDefinitions(ticket, tuple(texts.values())))
 
@@ -220,16 +217,16 @@ class DefinitionStore:
         self.refused[texts[0].name] = outcome.why or outcome.result.value
         out.log(NoteCode.DEFINITION, vm=texts[0].name, why=self.refused[texts[0].name])
 
-    def send_and_retry_writes(self, now: Instant, out: Out, burst: bool = False) -> None:
+    def send_and_retry_writes(self, now: Instant, out: Out) -> None:
         """Send definitions, or read them for that, and retry failed writes when they are due.
 
-        Local definitions are sent together in a burst, or if they are many.
+        Local definitions are sent together if they are many.
         """
         if not self.to_multicast and not self.failed:
             return
         ready = sorted((self.to_multicast & self.on_disk) - self.on_its_way - set(self.reading.values()))
         own = [key for key in ready if key in self.own]
-        if len(own) > (0 if burst else WORK_MOST):
+        if len(own) > WORK_MOST:
             self._send_batch(own, out)
             ready = [key for key in ready if key not in self.own]
         for key in ready[: max(0, WORK_MOST - len(self.reading) - len(self.on_its_way))]:
@@ -261,7 +258,8 @@ class DefinitionStore:
         if not wanted or not others or now < self.ask_at:
             return
         self.asking = True
-        missing, self.ask_at = sorted(wanted), Instant(now + ASK_AGAIN_MS)
+        missing = sorted(wanted)
+        self.ask_at = Instant(now + ASK_AGAIN_MS)
         turn, self.asked = self.asked, self.asked + 1
         whom = wanted[missing[0]] if turn % 2 == 0 and wanted[missing[0]] in others else others[turn // 2 % len(others)]
         self.awaited = tuple(missing[:ASK_MOST]) if len(missing) > ASK_MOST else ()
@@ -278,4 +276,4 @@ class DefinitionStore:
         self.on_its_way.clear()
 
     def next_deadlines(self) -> list[Instant]:
-        return [at for _, at in self.failed.values()] + [self.ask_at] * bool(self.missing)
+        return [at for _, at in self.failed.values()] + ([self.ask_at] if self.missing else [])

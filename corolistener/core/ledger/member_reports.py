@@ -12,7 +12,8 @@ from corolistener.ids import NodeId, VmName
 
 def instance_report(s: LedgerScope, name: VmName, node: NodeId) -> Report | None:
     """Return the member's report of its instance of this VM; None if it has no instance or is not in the view."""
-    peer, row = s.group.peers.get(node), s.replica.ledger.placements.get(name)
+    peer = s.group.peers.get(node)
+    row = s.replica.ledger.placements.get(name)
     if peer is None:
         return None
     return peer.inventory.by_name.get(name) if row is None else peer.inventory.instance_of(row.vm)
@@ -48,7 +49,8 @@ def has_seen_current_row(s: LedgerScope, name: VmName, node: NodeId) -> bool:
     Comparing ledger indexes is not enough. A report from an earlier term, or from a Hello, is older than all rows of this term,
     whatever its index is.
     """
-    peer, here = s.group.peers.get(node), s.replica.version
+    peer = s.group.peers.get(node)
+    here = s.replica.version
     if peer is None or not s.replica.open:
         return False
     at = peer.inventory.at
@@ -70,7 +72,8 @@ def has_incoming_vm(s: LedgerScope, node: NodeId) -> bool:
 
 def has_released_vm(s: LedgerScope, row: Placed, node: NodeId) -> bool:
     """Return True if the member reports no instance of the VM, and will not start the VM until this ledger row changes."""
-    peer, name = s.group.peers.get(node), row.vm.name
+    peer = s.group.peers.get(node)
+    name = row.vm.name
     if peer is None or node not in s.group.present or peer.disallowed or not peer.inventory.complete:
         return False
     if (

@@ -47,9 +47,6 @@ class Replica:
     """The epoch of the view for which this node has sent a `Term` message that is not delivered yet."""
     proposing: bool = False
     """True while a ledger change that this node sent (`Append`) is in flight."""
-    concerned: int = 0
-    """A change counter. It increases with each new term, and when the row of a local VM changes. A VM is local if it is placed
-    on this node or has an instance here."""
     unshelved: set[VmName] = field(default_factory=set)
     """VMs whose rows have changed since this node last checked whether it has their definitions."""
     stored: Version = Version()
@@ -109,7 +106,9 @@ class Replica:
     def close(self) -> None:
         """Close the replica, because the view has changed. It accepts no changes before the next term opens."""
         self.open = self.proposing = self.trusted = False
-        self.opening, self.recovery, self.committed = None, None, -1
+        self.opening = None
+        self.recovery = None
+        self.committed = -1
         self.acks.clear()
         self.changed.clear()
 

@@ -17,7 +17,7 @@ would need tombstones, and a failure could separate a placement from its proof.
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import abstention, recovered, sync, wishes, witnesses, writing
+from corolistener.core.ledger import abstention, forced_recovery, persistence, sync, wishes, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -38,7 +38,8 @@ def on_ledger_recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.unshelved.update(s.replica.ledger.placements)
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
-    s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
+    s.replica.heard = dict(event.heard)
+    s.replica.doubt = event.doubt
     s.replica.removed_from = s.local_file.file if event.removed else None
     s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
     sync.refresh_out_of_sync_nodes(s)
@@ -79,7 +80,7 @@ def intersects_every_quorum(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def is_quorate_but_cannot_commit(s: LedgerScope) -> bool:
-    """Return True if the members have a quorum, but are too few to commit (core/fencing/alone). A term may still be open."""
+    """Return True if the members have a quorum, but are too few to commit. A term may still be open."""
     if not sync.can_half_be_quorate(s) or not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return False
     return not can_commit(s, {*s.group.present, *s.group.pending})
@@ -95,7 +96,9 @@ def advance_committed_index(s: LedgerScope) -> None:
     replica = s.replica
     if not replica.open:
         return
-    version, least = replica.version, replica.committed  # acknowledgements up to this index cannot advance the committed index
+    version = replica.version
+    # acknowledgements up to this index cannot advance the committed index
+    least = replica.committed
     acks = [(ack.index, n) for n, ack in replica.acks.items() if ack.index > least and is_same_term(ack, version)]
     if not acks or not can_commit(s, {node for _, node in acks}):
         return
@@ -127,7 +130,8 @@ def on_corosync_gone(s: LedgerScope, fact: CorosyncGone, now: Instant) -> None:
 
 def on_messages_lost(s: LedgerScope, fact: MessagesLost, now: Instant) -> None:
     """Allow a lost `Term` or `Append` to be sent again, and send lost definitions again."""
-    s.replica.opening, s.replica.proposing = None, False
+    s.replica.opening = None
+    s.replica.proposing = False
     s.definitions.requeue_in_flight()
 
 
@@ -149,8 +153,12 @@ def is_stored(s: LedgerScope, index: int) -> bool:
 # -- delivered messages
 
 
+def is_new_acknowledgement(s: LedgerScope, sender: NodeId, stored: Version) -> bool:
+    return stored > s.replica.acks.get(sender, NOTHING)
+
+
 def on_heartbeat_delivered(s: LedgerScope, sender: NodeId, stored: Version) -> None:
-    if stored > s.replica.acks.get(sender, NOTHING):
+    if is_new_acknowledgement(s, sender, stored):
         s.replica.acks[sender] = stored
         if sender != s.me and stored > s.replica.heard.get(sender, NOTHING):
             s.replica.heard[sender] = stored
@@ -173,10 +181,11 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
         return
-    order = recovered.pop_order_for_term(s, message)
+    order = forced_recovery.pop_order_for_term(s, message)
     if replica.open:  # the missing nodes have left the view, but not the ring
         replica.close()
-    base, seq = message.base, recovered.next_term_seq(s, message.base, order)
+    base = message.base
+    seq = forced_recovery.next_term_seq(s, message.base, order)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:
         replica.apply_rows(message.rows, whole=True)
@@ -186,22 +195,23 @@ def on_term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         known=_new_node_announcements(s),
         proven=message.proven,
         voided=present,
-        extras=recovered.log_and_build_sync_rows(s, message, order),
+        extras=forced_recovery.log_and_build_sync_rows(s, message, order),
     )
     replica.apply_rows(_with_cluster_owner(s, rows, message.opener))
     replica.apply_rows(abstention.take_out_of_sync(s, message.abstaining))
     replica.apply_rows(wishes.renewals_for_new_term(s, base))
     sync.refresh_out_of_sync_nodes(s)
     if replica.doubt:
-        replica.doubt, replica.whole = "", True
+        replica.doubt = ""
+        replica.whole = True
         replica.removed_from = None
         replica.clear_write_queue()
         replica.queue_for_writing(replica.ledger.all_rows())
     replica.open = True
-    replica.concerned += 1
     s.out.told.pop("ledger-waits", None)
     advance_committed_index(s)
-    owner, owned = replica.ledger.cluster, replica.ledger.owned
+    owner = replica.ledger.cluster
+    owned = replica.ledger.owned
     s.group.on_ledger_opened(replica.version, owner, owned)
     s.out.log(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
 
@@ -264,14 +274,9 @@ def on_append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool
 
 
 def _track_changed_vms(s: LedgerScope, rows: Rows) -> None:
-    """Record the ledger index at which each VM changed, and count the changes that concern this node."""
-    replica = s.replica
-    uuids = {instance.vm.uuid for instance in s.instances.vms.values()}
+    """Record the ledger index at which each VM changed."""
     for name in (*rows.forgotten, *(each.vm.name for each in rows.placed)):
-        replica.changed[name] = replica.version.index
-        replica.concerned += name in s.instances.vms
-    replica.concerned += any(each.vm.uuid in uuids for each in rows.placed)
-    replica.concerned += any(s.me in each.holders for each in rows.placed)
+        s.replica.changed[name] = s.replica.version.index
 
 
 # -- sending
@@ -304,15 +309,16 @@ def maintain_replica(s: LedgerScope, now: Instant) -> None:
     abstention.update_abstention(s, can_commit, intersects_every_quorum, now)
     _open_term_if_due(s, now)
     _exchange_definitions(s, now)
-    writing.start_write_if_due(s, now)
+    persistence.start_write_if_due(s, now)
 
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
     """Send VM definitions to the members, and request the missing definitions that ledger rows refer to."""
-    definitions, rows = s.definitions, s.replica.ledger.placements
+    definitions = s.definitions
+    rows = s.replica.ledger.placements
     if not s.group.settled:
         return
-    definitions.send_and_retry_writes(now, s.out, now < s.pace.burst_until)
+    definitions.send_and_retry_writes(now, s.out)
     if s.replica.unshelved:
         named = [rows[name].vm for name in s.replica.unshelved if name in rows]
         definitions.track_missing((vm.name, vm.definition) for vm in named if vm.definition)
@@ -336,12 +342,13 @@ def _request_definitions(s: LedgerScope, now: Instant) -> None:
 
 
 def _open_term_if_due(s: LedgerScope, now: Instant) -> None:
-    replica, group = s.replica, s.group
+    replica = s.replica
+    group = s.group
     if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
     if (
         not s.quorate
-        or not (s.lease.is_valid(now) or recovered.has_survivor_missed_recovery(s))
+        or not (s.lease.is_valid(now) or forced_recovery.has_survivor_missed_recovery(s))
         or is_quorate_but_cannot_commit(s)
     ):
         return
@@ -360,7 +367,8 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeI
 
     The term takes out of sync the nodes about which `proven` has a proof, and the `held` nodes.
     """
-    replica, whole = s.replica, _member_ledgers_differ(s, witnesses.member_versions(s))
+    replica = s.replica
+    whole = _member_ledgers_differ(s, witnesses.member_versions(s))
     replica.opening = s.group.epoch
     rows = _with_cluster_owner(s, replica.ledger.all_rows(), s.config.incarnation) if whole else EMPTY
     abstaining = held or abstention.members_to_take_out(s, can_commit, intersects_every_quorum)

@@ -85,7 +85,8 @@ def next_sync_change(s: LedgerScope) -> Rows:
         return sync.next_in_sync_change(s) or _rows_to_count_absent_nodes(s)
     if not _is_all_committed(s):
         return EMPTY
-    ledger, staying = s.replica.ledger, _staying_voters(s)
+    ledger = s.replica.ledger
+    staying = _staying_voters(s)
     undecided = sync.nodes_in_state(ledger, sync.RETURNING)
     if undecided & staying:
         return sync.bring_into_sync(s, undecided & staying)

@@ -13,7 +13,8 @@ from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.config import NO_SETTINGS, ConfigId
 from corolistener.core.model.later import Extra
 
-KIND, KEY = "settings", "shared"
+KIND = "settings"
+KEY = "shared"
 
 
 def row_for_version(config: ConfigId) -> Extra:

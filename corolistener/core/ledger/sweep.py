@@ -59,7 +59,7 @@ def _needed_definitions(s: LedgerScope) -> set[Key]:
     vms = [row.vm for row in s.replica.ledger.placements.values()]
     named = {(vm.name, vm.definition) for vm in vms if vm.definition}
     local = {(text.name, text.definition) for text in store.local.values()}
-    # Without an origin, only its earlier definitions tell a VM's leftover from a user's edit (core/vms/written).
+    # Without an origin, only its earlier definitions tell a VM's leftover from a user's edit (core/vms/definition_reports).
     unsure = {vm.name for vm in vms if not origin.is_recorded(vm)}
     earlier = {(name, definition) for name, definition in store.on_disk if name in unsure}
     return named | local | earlier | store.recent | store.to_multicast

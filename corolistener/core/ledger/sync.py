@@ -5,8 +5,8 @@ held, and only if it is *current*: it knows that the other half has not gone on 
 
 While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
 if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them
-(core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync. The same holds
-for a quorum (`refresh_out_of_sync_nodes`).
+(core/fencing/surviving_half). From then on, a commit needs a majority without those nodes, or all nodes that are in sync. The
+same holds for a quorum (`refresh_out_of_sync_nodes`).
 
 A node that is back is first *returning*: a commit then needs a quorum both with and without it. After that commit, no disk
 says any more that the others are alone, and the master records the node as in sync.
@@ -41,10 +41,11 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 KIND = "sync"
-OUT, RETURNING = '"out"', '"returning"'
+OUT = '"out"'
+RETURNING = '"returning"'
 """The texts of a node's row. A node that is in sync has the row `_in_sync_text`, or no row."""
 NAMED = "recovered"
-"""The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/recovered)."""
+"""The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/forced_recovery)."""
 DEFERS = "defers"
 """The kind of a third row: the node takes nothing while it is not `is_ledger_current`, even with the quorum device's vote.
 
@@ -82,7 +83,8 @@ def refresh_out_of_sync_nodes(s: LedgerScope) -> None:
     it is out.
     """
     ledger = s.replica.ledger
-    behind, out = nodes_in_state(ledger, OUT, RETURNING), nodes_in_state(ledger, OUT)
+    behind = nodes_in_state(ledger, OUT, RETURNING)
+    out = nodes_in_state(ledger, OUT)
     s.replica.overruled = bool(nodes_named_in_recovery(ledger))
     rival = (
         _can_qdevice_break_tie(s) and not s.replica.overruled and any((DEFERS, str(node)) not in ledger.extras for node in out)
@@ -146,10 +148,11 @@ def may_be_stale(s: LedgerScope) -> bool:
 
 
 def update_unproven_flag(s: LedgerScope, now: Instant) -> None:
-    """Keep `Replica.unproven`. Another half waits at least a margin longer than this node (core/fencing/alone)."""
+    """Keep `Replica.unproven`. Another half waits at least a margin longer than this node (core/fencing/surviving_half)."""
     replica = s.replica
     if replica.lapsed_at is not None:
-        announced, known = admission.own_announcement(s), replica.ledger.known.get(s.me)
+        announced = admission.own_announcement(s)
+        known = replica.ledger.known.get(s.me)
         if now >= replica.lapsed_at + min(announced.watchdog_ms, known.watchdog_ms if known is not None else 0):
             replica.unproven = False
     replica.lapsed_at = s.lease.ended_at if s.lease.ends is None else None
@@ -199,7 +202,8 @@ def next_in_sync_change(s: LedgerScope) -> Rows:
 
 def bring_into_sync(s: LedgerScope, returning: frozenset[NodeId]) -> Rows:
     """Return the change that records these returning nodes as in sync, and brings the rows of the members up to date."""
-    ledger, wanted = s.replica.ledger, dict.fromkeys(returning, "")
+    ledger = s.replica.ledger
+    wanted = dict.fromkeys(returning, "")
     for node in sorted(wanted):
         s.out.log(NoteCode.IN_SYNC, node=node)
     behind = nodes_in_state(ledger, OUT, RETURNING) - returning
@@ -213,7 +217,8 @@ def bring_into_sync(s: LedgerScope, returning: frozenset[NodeId]) -> Rows:
 
 def _defers_row_changes(s: LedgerScope) -> list[Extra]:
     """Return the changes of the rows DEFERS. A node learns from its committed row of KIND that it may become stale."""
-    ledger, found = s.replica.ledger, []
+    ledger = s.replica.ledger
+    found = []
     if not _can_qdevice_break_tie(s) or s.replica.committed < s.replica.version.index:
         return []
     for node in s.group.present:

@@ -76,7 +76,8 @@ def member_versions(s: LedgerScope, trusted: bool = False) -> dict[NodeId, Versi
 
     If `trusted`, or if an operator has forced the ledger open, every ledger is trusted unless it belongs to another cluster.
     """
-    peers, trusted = s.group.peers, trusted or s.replica.trusted
+    peers = s.group.peers
+    trusted = trusted or s.replica.trusted
     aliens = _members_of_other_clusters(s)
     believed = {node for node in s.group.present if node not in aliens and (trusted or not peers[node].doubt)}
     return {node: peers[node].ledger if node in believed else NOTHING for node in s.group.present}
@@ -93,7 +94,8 @@ def why_ledger_must_stay_closed(s: LedgerScope, enough: Enough, told: Enough) ->
 
     `enough` tests whether nodes have a majority of all votes. `told` tests whether nodes overlap with every majority.
     """
-    found, aliens = member_versions(s), _members_of_other_clusters(s)
+    found = member_versions(s)
+    aliens = _members_of_other_clusters(s)
     if aliens and max(found.values()) == NOTHING:
         why = f"the ledgers of {presence.format_node_names(s, aliens)} are of several clusters"
         return f"{why}: move the files of the wrong ones away, and restart"
@@ -122,7 +124,8 @@ def _is_ledger_unused(s: LedgerScope) -> bool:
     """Return True if all nodes are present and the ledger has never had a change, apart from opening a first term. In that case
     no newer data can exist elsewhere, so a node without a ledger also counts as a witness.
     """
-    present, peers = set(s.group.present), s.group.peers
+    present = set(s.group.present)
+    peers = s.group.peers
     listed = {entry.id for entry in s.in_force.nodes}
     all_here = listed <= present and all(whole.nodes <= present for whole in s.quorum.wholes)
     return all_here and not s.replica.ledger.placements and not any(peers[node].owned for node in present)

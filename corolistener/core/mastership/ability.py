@@ -29,7 +29,8 @@ from corolistener.ids import Instant, NodeId
 
 UNABLE_MS = 10_000
 ABLE_AGAIN_MS = 30_000
-SLAVE_MS, MASTER_MS = 100, 800
+SLAVE_MS = 100
+MASTER_MS = 800
 """How long the uplink must be lost before a slave or the master is unable. The slaves report first, so that the master stays
 if a switch fails for all nodes."""
 FENCING = "a VM hangs on its storage, so the node must be fenced"
@@ -51,7 +52,8 @@ def on_self_checked(s: MastershipScope, event: SelfChecked) -> None:
 
 def on_uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> None:
     """Record and log which network devices do not reach the network."""
-    old, new = dict(s.ability.uplinks), dict(event.lost)
+    old = dict(s.ability.uplinks)
+    new = dict(event.lost)
     for device in sorted(new.keys() - old.keys()):
         s.out.log(NoteCode.UPLINK_LOST, device=device, why=new[device])
     for device in sorted(old.keys() - new.keys()):
@@ -68,7 +70,8 @@ def give_up_duty(s: MastershipScope, duty: str, why: str, now: Instant) -> None:
     ability = s.ability
     if now >= ability.barred_until + BARRED.most_ms:
         ability.handovers = 0
-    ability.gave_up, ability.duty = why[:WHY_MOST], duty
+    ability.gave_up = why[:WHY_MOST]
+    ability.duty = duty
     ability.barred_until = Instant(now + BARRED.delay_ms(ability.handovers + 1))
 
 
@@ -98,7 +101,12 @@ def update_ability(s: MastershipScope, now: Instant) -> None:
     if now >= ability.barred_until:
         lift_duty_bar(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
-        duty = "address" if ability.uplink.why else ability.duty if ability.gave_up else ""
+        if ability.uplink.why:
+            duty = "address"
+        elif ability.gave_up:
+            duty = ability.duty
+        else:
+            duty = ""
         s.out.log(NoteCode.HANDED_OVER, duty=duty, to=s.elected.master, why=ability.unable)
         ability.handovers += bool(ability.gave_up)
 
@@ -120,13 +128,16 @@ def _uplink_change_at(s: MastershipScope, now: Instant) -> Instant | None:
     The master gives way only if it still hears another member. Otherwise the ring uses the same cable, and the lease decides:
     a report would arrive only after a short interruption has ended, and would then cause a needless failover.
     """
-    uplink, master = s.ability.uplink, s.elected.master
+    uplink = s.ability.uplink
+    master = s.elected.master
     if master == s.me:
         heard = [at for node, at in s.group.seen.items() if node != s.me]
         alone = bool(heard) and max(heard) < uplink.since + MASTER_MS // 2
         return _problem_change_at(uplink, max(MASTER_MS, now - uplink.since + SLAVE_MS) if alone else MASTER_MS, 0)
     peer = s.group.peers.get(master) if master is not None and s.quorate else None
-    return _problem_change_at(uplink, SLAVE_MS, 0 if peer is None else NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
+    if peer is None:
+        return _problem_change_at(uplink, SLAVE_MS, 0)
+    return _problem_change_at(uplink, SLAVE_MS, NEEDED_MS if peer.unable else ABLE_AGAIN_MS)
 
 
 def _problem_change_at(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:
@@ -164,7 +175,8 @@ def health_report(s: MastershipScope) -> Health:
 
 def send_able_if_changed(s: MastershipScope) -> None:
     """Send `Able` if the members' record of this node is outdated."""
-    ability, peer = s.ability, s.group.peers.get(s.me)
+    ability = s.ability
+    peer = s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
     report = health_report(s)
@@ -178,7 +190,8 @@ def send_able_if_changed(s: MastershipScope) -> None:
 
 def on_able_message(s: MastershipScope, sender: NodeId, message: Able) -> None:
     """Record whether a member can take the duties of a master, its health, and the errors of its fence agents."""
-    peer, why = s.group.peers.get(sender), message.health.state_disk
+    peer = s.group.peers.get(sender)
+    why = message.health.state_disk
     if peer is not None and why and not peer.health.state_disk:
         s.out.log(NoteCode.STATE_DISK_FAILED, node=sender, why=why)
     if s.group.record_ability(sender, message) and message.why:

@@ -45,7 +45,8 @@ def recent_appearances(s: MastershipScope, now: Instant) -> Iterator[tuple[str, 
 
 def is_cloud_ip_cut_off(s: MastershipScope, node: NodeId) -> bool:
     """Return whether a member has reported that its cloud IP reaches no client. The address then moves before the service."""
-    peer, cloud = s.group.peers.get(node), s.config.cloud
+    peer = s.group.peers.get(node)
+    cloud = s.config.cloud
     return peer is not None and cloud is not None and bool(peer.unable) and cloud.device in dict(peer.health.uplinks)
 
 
@@ -53,7 +54,8 @@ def on_config_changed(s: MastershipScope, old: CloudAddress | None) -> None:
     """Drop the old cloud IP if the configured cloud IP has changed."""
     if old is not None and old != s.config.cloud and s.duties.address.had is not False:
         s.out.emit(DropAddress(s.out.new_ticket(), old, Reason.CONFIGURED))
-        s.duties.address.ticket, s.duties.address.had = None, False
+        s.duties.address.ticket = None
+        s.duties.address.had = False
 
 
 def announce_cloud_ip(s: MastershipScope) -> None:

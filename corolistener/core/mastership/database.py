@@ -38,7 +38,9 @@ def on_database_event(s: MastershipScope, event: DatabaseSeen | DataReplaced, no
 
 def _on_own_report(s: MastershipScope, event: DatabaseSeen, now: Instant) -> None:
     """Take in the periodic report about this node's server."""
-    me, state, duty = databases.loads(event.report, Server()), s.databases, s.duties.database
+    me = databases.loads(event.report, Server())
+    state = s.databases
+    duty = s.duties.database
     _record_report(s, s.me, me, now)
     if replicas.primary_server(s) is me and s.role.acting:
         if _is_legitimate_primary(s, me):
@@ -56,7 +58,8 @@ def _on_own_report(s: MastershipScope, event: DatabaseSeen, now: Instant) -> Non
 
 def _is_legitimate_primary(s: MastershipScope, me: Server) -> bool:
     """Return whether this primary belongs into the record. Debian, or an administrator, may have started any database."""
-    old, tip = replicas.recorded_lineage(s), me.history[-1]
+    old = replicas.recorded_lineage(s)
+    tip = me.history[-1]
     last = old.history[-1] if old.history else None
     if last is not None and old.system == me.system and tip.term > last.term:
         return True  # the action that promoted it may still be running the hook `moved`
@@ -71,7 +74,8 @@ def on_member_report(s: MastershipScope, sender: NodeId, message: DatabaseReport
 
 
 def _record_report(s: MastershipScope, node: NodeId, report: Server, now: Instant) -> None:
-    state, before = s.databases, s.databases.reports.get(node, Server())
+    state = s.databases
+    before = s.databases.reports.get(node, Server())
     if report.state == databases.PRIMARY and not report.history:  # no hook of ours reports this
         report = Server()
     state.reports[node] = report
@@ -83,7 +87,8 @@ def _record_report(s: MastershipScope, node: NodeId, report: Server, now: Instan
             state.positions.append((now, report.position))
         if len(state.positions) > POSITIONS_MOST:
             del state.positions[1]  # the oldest stays, so that a very long lag is not understated
-        state.seen_at, state.overruled_until = now, Instant(0)
+        state.seen_at = now
+        state.overruled_until = Instant(0)
     if node == s.me and any(
         each.server.node == s.me and each.state != databases.STREAMING for each in replicas.replica_states(s)
     ):
@@ -118,7 +123,8 @@ def _log_standby_health(s: MastershipScope, now: Instant) -> None:
 
 def _update_pending_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     """Decide whether the record must change after a report of the primary."""
-    state, old = s.databases, replicas.recorded_lineage(s)
+    state = s.databases
+    old = replicas.recorded_lineage(s)
     previous = state.previous if state.previous.history == me.history else Server()
     others = [each for each in replicas.reported_servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
@@ -139,7 +145,8 @@ def _update_pending_lineage(s: MastershipScope, me: Server, now: Instant) -> Non
     behind = min(received, default=me.position) < _successor_floor(s, me, previous, now)
     if behind or new._replace(position=old.position, floor=old.floor) != old:
         state.unrecorded = new
-    state.previous, state.idle = me, idle
+    state.previous = me
+    state.idle = idle
 
 
 def _server_names(s: MastershipScope, old: Lineage) -> tuple[Server, ...]:
@@ -184,7 +191,8 @@ def _successor_floor(s: MastershipScope, me: Server, report: Server, now: Instan
 
 def next_lineage_rows(s: MastershipScope) -> Rows:
     """Return the change of the record that is due."""
-    state, old = s.databases, replicas.recorded_lineage(s)
+    state = s.databases
+    old = replicas.recorded_lineage(s)
     if state.unrecorded == old:
         state.unrecorded = None
     new = state.unrecorded or old
@@ -209,7 +217,8 @@ def begin_promotion_attempt(s: MastershipScope, now: Instant) -> str:
     """Record that a promotion is attempted now. Return what the hook must know for a promotion; '' without a database."""
     if not s.config.serving.promotes:
         return ""
-    state, epoch = s.databases, s.group.epoch
+    state = s.databases
+    epoch = s.group.epoch
     state.wanted_since = now if state.wanted_since is None else state.wanted_since
     state.known = _server_states(s)
     others = (each for each in replicas.reported_servers(s) if each.node != s.me)
@@ -240,19 +249,22 @@ def is_promotion_awaiting_operator(s: MastershipScope) -> bool:
 def accept_data_loss(s: MastershipScope, by: str, now: Instant) -> None:
     """Let the next promotions accept a loss. Every member does this, because another one may have to take over first."""
     if is_promotion_awaiting_operator(s):
-        s.databases.overruled_until, s.databases.known = Instant(now + OVERRULED_MS), None
+        s.databases.overruled_until = Instant(now + OVERRULED_MS)
+        s.databases.known = None
         if s.elected.master == s.me:
             s.out.log(NoteCode.DATABASE_OVERRULED, by=by, why=s.databases.reports[s.me].why)
 
 
 def report_and_retry_promotion(s: MastershipScope, now: Instant) -> None:
     """Send this node's report if it is news. Retry a promotion at once if a server has changed."""
-    state, duty = s.databases, s.duties.database
+    state = s.databases
+    duty = s.duties.database
     for node in state.reports.keys() - {*s.group.present, *([s.me] * s.config.serving.promotes)}:
         del state.reports[node]
     _adopt_late_database(s, now)
     if not s.role.acting:
-        state.unrecorded, state.previous = None, Server()
+        state.unrecorded = None
+        state.previous = Server()
         state.troubled.clear()
     if not s.role.acting or duty.had is True:
         state.wanted_since = None
@@ -265,7 +277,9 @@ def _adopt_late_database(s: MastershipScope, now: Instant) -> None:
     """Take the database if the settings have named it only after this master has started the service."""
     duty = s.duties.database
     if s.config.serving.promotes and s.role.acting and duty.had is True and not duty.established:
-        duty.established, duty.had, duty.retry_at = True, None, now
+        duty.established = True
+        duty.had = None
+        duty.retry_at = now
 
 
 def _send_report_if_changed(s: MastershipScope) -> None:

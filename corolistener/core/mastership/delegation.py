@@ -34,7 +34,8 @@ def adjust_wanted_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: I
     If the planner relocates and the manager is told, the relocated lock comes first. If the manager relocates, the service lock
     waits for the proofs, and the relocated lock waits for the hook.
     """
-    serving, relocated = s.config.serving, s.duties.relocated_lock
+    serving = s.config.serving
+    relocated = s.duties.relocated_lock
     begins = s.role.acting and wanted[DutyName.SERVICE_LOCK] and not s.duties.service_lock.keeps
     if not (begins and serving.relocates):
         s.delegation.held_until = None
@@ -44,7 +45,8 @@ def adjust_wanted_locks(s: MastershipScope, wanted: dict[DutyName, bool], now: I
         if s.delegation.ticket is not None and relocated.had is False:
             wanted[DutyName.RELOCATED_LOCK] = False
     elif serving.told and begins:
-        wanted[DutyName.RELOCATED_LOCK], wanted[DutyName.SERVICE_LOCK] = True, relocated.had is True
+        wanted[DutyName.RELOCATED_LOCK] = True
+        wanted[DutyName.SERVICE_LOCK] = relocated.had is True
 
 
 def _check_wait_for_proofs(s: MastershipScope, now: Instant) -> bool:
@@ -85,7 +87,8 @@ def _call_relocate_hook_if_due(s: MastershipScope, now: Instant) -> None:
 
     New VMs are reported at once. Repeated calls for the same VMs have a back-off.
     """
-    delegation, service = s.delegation, s.duties.service
+    delegation = s.delegation
+    service = s.duties.service
     if not s.config.serving.relocates or delegation.ticket is not None:
         return
     if not s.role.acting or not service.had or service.found or s.replica.ledger.panic is not None:
@@ -96,7 +99,8 @@ def _call_relocate_hook_if_due(s: MastershipScope, now: Instant) -> None:
     owed = _vms_to_relocate(s)
     before, delegation.reported = delegation.reported, frozenset((row.vm.name, row.generation) for row in owed)
     if not delegation.reported <= before:
-        delegation.calls, delegation.again_at = 0, now
+        delegation.calls = 0
+        delegation.again_at = now
     if owed and now >= delegation.again_at:
         _call_relocate_hook(s, owed)
 

@@ -28,7 +28,8 @@ def find_setting_differences(s: MastershipScope) -> list[Difference]:
         for setting in sorted({*here, *there}) if there and node != s.me else ():
             if setting.startswith("vms.") and (NO_VMS in here or NO_VMS in there):
                 continue
-            mine, its = here.get(setting, DEFAULT), there.get(setting, DEFAULT)
+            mine = here.get(setting, DEFAULT)
+            its = there.get(setting, DEFAULT)
             if mine != its:
                 found.append({"node": node, "setting": setting, "here": mine, "there": its})
     return found

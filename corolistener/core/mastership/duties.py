@@ -15,7 +15,9 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId, Ticket
 
-AT_ONCE, CALM_MS, LONGEST_PAUSE = 5, 10_000, 16
+AT_ONCE = 5
+CALM_MS = 10_000
+LONGEST_PAUSE = 16
 """Rate limits for undoing another program's changes to a master resource, such as the cloud IP. The first 5 corrections are
 immediate. Later corrections have a back-off of up to 16 times `retry_first_ms`, until the program has changed nothing for 10 s.
 Otherwise two programs that undo each other's work would use a whole processor."""
@@ -58,7 +60,9 @@ class Watch:
 
     def discard_checks(self) -> None:
         """Discard the last check, and any check in flight."""
-        self.run, self.works, self.why = self.run + 1, None, ""
+        self.run = self.run + 1
+        self.works = None
+        self.why = ""
 
 
 @dataclass(slots=True)
@@ -97,18 +101,26 @@ class Duty:
 
     def begin_action(self, ticket: Ticket, wanted: bool, hard: bool = False) -> None:
         if self.toward != wanted:
-            self.failures, self.tried = 0, False
+            self.failures = 0
+            self.tried = False
         if hard and not self.hard:
             self.failures = 0
-        self.ticket, self.toward, self.had, self.hard, self.undone = ticket, wanted, None, hard, False
+        self.ticket = ticket
+        self.toward = wanted
+        self.had = None
+        self.hard = hard
+        self.undone = False
 
     def record_outcome(self, ticket: Ticket, outcome: Outcome, now: Instant, timing: Timing) -> bool:
         """Record the outcome of an action. Return False if it is not the newest action of this duty."""
         if ticket != self.ticket:
             return False
-        self.ticket, self.found = None, False
+        self.ticket = None
+        self.found = False
         if outcome.result is Result.DONE:
-            self.had, self.failures, self.tried = None if self.undone else self.toward, 0, True
+            self.had = None if self.undone else self.toward
+            self.failures = 0
+            self.tried = True
             self.retry_at = max(now, self.corrected_at)
         elif outcome.result is Result.SUPERSEDED:
             self.retry_at = now
@@ -144,7 +156,8 @@ class Duty:
         pause_ms = backoff.delay_ms(1 + max(0, self.disturbances - AT_ONCE)) - backoff.first_ms
         self.corrected_at = Instant(now + pause_ms)
         if self.ticket is None:
-            self.had, self.retry_at = None, self.corrected_at
+            self.had = None
+            self.retry_at = self.corrected_at
         else:
             self.undone = self.undone or given or self.toward
 
@@ -189,7 +202,12 @@ class Duties:
         # A missing lock does not show that the service has stopped: a node without a lease releases the lock first. The hook
         # may also report a half-stopped service as stopped. Only the deadline lasts until a stop has succeeded.
         self.service.found = found.service
-        self.service.had = True if self.service.found else None if self.service_lock.had or found.deadline else False
+        if self.service.found:
+            self.service.had = True
+        elif self.service_lock.had or found.deadline:
+            self.service.had = None
+        else:
+            self.service.had = False
         self.database.established = self.service.established = self.service_lock.had and self.relocated_lock.had
         if not self.nothing_held:
             locks = ",".join(lock.value for lock in found.locks)

@@ -64,7 +64,7 @@ def _duties_with_hooks(s: MastershipScope) -> Iterator[tuple[Duty, str]]:
 
 def watched_duties(s: MastershipScope) -> list[Duty]:
     """Return the configured duties that must work for the manager to serve."""
-    return [s.duties.address] * (s.config.cloud is not None) + [duty for duty, _ in _duties_with_hooks(s)]
+    return ([s.duties.address] if s.config.cloud is not None else []) + [duty for duty, _ in _duties_with_hooks(s)]
 
 
 def duties_to_check(s: MastershipScope) -> dict[str, int]:
@@ -85,11 +85,13 @@ def on_duty_checked(s: MastershipScope, event: DutyChecked, now: Instant) -> Non
     for duty, hook in _duties_with_hooks(s):
         watch = duty.watch
         if duty.name.value == event.duty and duties_to_check(s).get(event.duty) == event.run:
-            watch.works, watch.why = event.works, event.why[-WHY_MOST:]
+            watch.works = event.works
+            watch.why = event.why[-WHY_MOST:]
             if event.works and not watch.confirmed:
                 watch.start_ms = now - watch.since if watch.since else None
             if event.works:
-                watch.confirmed, watch.trusted = True, hook
+                watch.confirmed = True
+                watch.trusted = hook
 
 
 def on_master_report(s: MastershipScope, sender: NodeId, duties: tuple[DutyHealth, ...]) -> None:
@@ -110,7 +112,9 @@ def on_duty_action_finished(s: MastershipScope, duty: Duty, outcome: Outcome, no
     watch.discard_checks()
     watch.why = outcome.why[-WHY_MOST:]
     if outcome.result is Result.DONE:
-        duty.established, watch.since, watch.confirmed = True, now, False
+        duty.established = True
+        watch.since = now
+        watch.confirmed = False
     elif outcome.result is not Result.LATER:
         # A problem of the machine has its own, shorter bar. It must not also count as a failure of the duty.
         counts = not s.ability.machine.found and not (watch.failure and now < watch.counted_at + ATTEMPTS_MS)
@@ -122,7 +126,9 @@ def supervise_duties(s: MastershipScope, now: Instant) -> None:
     _apply_pause_row(s)
     if not s.role.acting:
         for duty in s.duties.all_duties() if s.mode is not Mode.ADOPTING else ():
-            duty.established, duty.watch.failure, duty.watch.failures = False, "", 0
+            duty.established = False
+            duty.watch.failure = ""
+            duty.watch.failures = 0
         return
     if (why := s.ability.uplink.why) and s.duties.address.watch.failure != why:
         _record_failure(s, s.duties.address, why, False, now)
@@ -155,7 +161,8 @@ def _repair_if_down(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> 
     if condition is Condition.FAILED and duty.had is True and not waits:
         _record_failure(s, duty, duty.watch.why, True, now)
         repairs = duty.watch.failures - 1 or int(bool(s.ability.gave_up))
-        duty.had, duty.retry_at = None, Instant(now + (s.config.timing.retry_delay_ms(repairs, REPAIR_MS) if repairs else 0))
+        duty.had = None
+        duty.retry_at = Instant(now + (s.config.timing.retry_delay_ms(repairs, REPAIR_MS) if repairs else 0))
 
 
 def _checked_condition(s: MastershipScope, duty: Duty, hook: str, now: Instant) -> Condition:
@@ -186,12 +193,15 @@ def _start_deadline(s: MastershipScope, watch: Watch, hook: str) -> Instant:
 
 def _record_failure(s: MastershipScope, duty: Duty, why: str, counts: bool, now: Instant) -> None:
     """Record a failure of a duty. Give up if the failure `counts` and is one too many."""
-    watch, name = duty.watch, duty.name.value
-    first, watch.failure = not watch.failure, why or "it is down"
+    watch = duty.watch
+    name = duty.name.value
+    first = not watch.failure
+    watch.failure = why or "it is down"
     if first:
         watch.failed_at = now
     if counts:
-        watch.failures, watch.counted_at = watch.failures + 1, now
+        watch.failures = watch.failures + 1
+        watch.counted_at = now
     if first or counts:
         s.out.log(NoteCode.DUTY_FAILED, duty=name, why=watch.failure, failures=watch.failures)
     if counts and watch.failures > s.config.serving.max_restarts and not s.duties.paused:
@@ -215,7 +225,11 @@ def _has_worked_for(duty: Duty, ms: int, now: Instant) -> bool:
 
 def _duty_condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
     if duty.name is DutyName.ADDRESS:
-        return Condition.FAILED if s.ability.uplink.why else Condition.OK if duty.had else Condition.STARTING
+        if s.ability.uplink.why:
+            return Condition.FAILED
+        if duty.had:
+            return Condition.OK
+        return Condition.STARTING
     return next(_checked_condition(s, duty, hook, now) for each, hook in _duties_with_hooks(s) if each is duty)
 
 
@@ -227,7 +241,8 @@ def update_duty_report(s: MastershipScope, now: Instant) -> None:
 
 
 def _duty_health(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:
-    watch, condition = duty.watch, _duty_condition(s, duty, now)
+    watch = duty.watch
+    condition = _duty_condition(s, duty, now)
     if watch.failure and not (s.duties.paused and condition is Condition.OK):
         return DutyHealth(duty.name.value, Condition.FAILED, watch.failure, watch.failures)
     if s.role.phase is Phase.WAITING and duty is not s.duties.address and not duty.established:
@@ -241,6 +256,8 @@ def next_deadlines(s: MastershipScope) -> list[Instant]:
         return []
     at = [_start_deadline(s, duty.watch, hook) for duty, hook in _duties_with_hooks(s) if duty.watch.works is False]
     for watch in (duty.watch for duty in watched_duties(s)):
-        at += [Instant(watch.since + FORGIVEN_MS)] * bool(watch.failures)
-        at += [Instant(watch.since + STABLE_MS)] * bool(s.ability.gave_up)
+        if watch.failures:
+            at += [Instant(watch.since + FORGIVEN_MS)]
+        if s.ability.gave_up:
+            at += [Instant(watch.since + STABLE_MS)]
     return at

@@ -58,7 +58,9 @@ def _compute_deadline(s: MastershipScope, now: Instant) -> Instant:
 
     A service that cannot be killed needs all its time for the stop. So its deadline is the time at which the stop must begin.
     """
-    timing, serving, old = s.config.timing, s.config.serving, s.keeper.deadline
+    timing = s.config.timing
+    serving = s.config.serving
+    old = s.keeper.deadline
     lead_ms = (timing.grace_ms - timing.orderly_ms) // 2
     kill_at = None if s.role.acting or s.role.kill_at is None else Instant(s.role.kill_at + lead_ms)
     if not serving.killable and kill_at is not None and s.duties.service.ticket is not None and not s.duties.service.toward:

@@ -22,10 +22,12 @@ REFRESH_MS = 300_000
 
 def call_placed_hook_if_due(s: MastershipScope, now: Instant) -> None:
     """Call the hook `placed` if the manager runs on this node, and does not know the node of some VM."""
-    locations, service = s.delegation.locations, s.duties.service
+    locations = s.delegation.locations
+    service = s.duties.service
     if not (s.config.serving.told and s.role.acting and service.had) or service.found:
         locations.forget_known()
-        locations.failures, locations.again_at = 0, Instant(0)
+        locations.failures = 0
+        locations.again_at = Instant(0)
         return
     if locations.ticket is not None or s.delegation.ticket is not None or now < locations.again_at:
         return  # the hook `relocate` comes first: VMs are waiting for it
@@ -34,13 +36,12 @@ def call_placed_hook_if_due(s: MastershipScope, now: Instant) -> None:
     if now >= locations.refresh_at:
         locations.forget_known()
         locations.refresh_at = Instant(now + REFRESH_MS)
-    if locations.compared != s.replica.version:
-        _pass_changed_placements(s)
+    _pass_changed_placements(s)
 
 
 def _pass_changed_placements(s: MastershipScope) -> None:
     locations = s.delegation.locations
-    locations.compared, rows = s.replica.version, s.replica.ledger.placements
+    rows = s.replica.ledger.placements
     before, locations.known = locations.known, {name: (row.vm.uuid, row.node) for name, row in rows.items()}
     if changed := tuple(rows[name] for name in sorted(rows) if before.get(name) != locations.known[name]):
         locations.ticket = s.out.new_ticket(Owner.LOCATIONS)

@@ -1,7 +1,7 @@
 """Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
-from corolistener.core.fencing import agents, alone, eviction, proofs
-from corolistener.core.ledger import adopted, replication, resignation, sync
+from corolistener.core.fencing import agents, eviction, proofs, surviving_half
+from corolistener.core.ledger import adoption_marks, replication, resignation, sync
 from corolistener.core.mastership import (
     address,
     database,
@@ -31,8 +31,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import departure, image_locks, mirrored, unlisted
-from corolistener.core.vms.watchdog import closing, dangers, device
+from corolistener.core.vms import departure, image_locks, lease_exemption, mirror_access
+from corolistener.core.vms.watchdog import closing, device, exposure
 from corolistener.ids import Instant, NodeId, Ticket
 
 FAREWELL_MS = 2000
@@ -166,7 +166,7 @@ def may_act_as_master(s: MastershipScope, now: Instant) -> bool:
         and s.quorum.quorate
         and s.lease.is_valid(now)
         and keeper.allows_acting(s)
-        and (s.holders.sole or not alone.is_half_possibly_stale(s))
+        and (s.holders.sole or not surviving_half.is_half_possibly_stale(s))
         and (
             s.role.acting
             or (s.matched and s.group.settled and s.quorum.is_reached_by(s.group.present) and not may_reachable_node_serve(s))
@@ -221,7 +221,8 @@ def reconcile_duties(s: MastershipScope, now: Instant) -> None:
     """Start an action for each duty whose actual state differs from the wanted state."""
     if s.mode in (Mode.ADOPTING, Mode.LEFT, Mode.BROKEN):
         return
-    clear, addressed = s.role.acting and is_service_stopped_elsewhere(s, now), s.config.cloud is not None
+    clear = s.role.acting and is_service_stopped_elsewhere(s, now)
+    addressed = s.config.cloud is not None
     if not s.role.acting and s.config.serving.promotes and s.duties.database.may_be_held:
         # stop the service even if it never started: that also stops the primary database
         s.duties.service.force_release_again()
@@ -281,10 +282,16 @@ def _start_duty_action(s: MastershipScope, duty: Duty, wanted: bool, now: Instan
         assert s.lease.ends is not None
         if reason is not Reason.RETRIED:
             had_before = duty.toward and duty.tried
-            reason = Reason.ADOPTED if duty.found else Reason.RESTORED if had_before else Reason.ELECTED
+            if duty.found:
+                reason = Reason.ADOPTED
+            elif had_before:
+                reason = Reason.RESTORED
+            else:
+                reason = Reason.ELECTED
         until = Until(s.group.ring, s.lease.ends)
         former = s.holders.former if s.holders.former != s.me else None
-        ports, replicas = s.local_file.cluster.ports, standby.other_replica_addresses(s)
+        ports = s.local_file.cluster.ports
+        replicas = standby.other_replica_addresses(s)
         known = database.begin_promotion_attempt(s, now) if duty is s.duties.database else ""
         action = duty_actions.acquire_action(
             duty, ticket, until, reason, cloud, ports, former, replicas, standby.lacks_needed_replica(s), known
@@ -334,16 +341,16 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
 
 def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     """Return whether the instances allow a farewell. They may run if this node has stood down: its farewell is no proof."""
-    if mirrored.delays_farewell(s, now):
+    if mirror_access.delays_farewell(s, now):
         return False
     if s.arming.spares:
         return s.group.has_view
     still = (
-        dangers.is_no_vm_running(s) or dangers.are_all_suspended_or_exempt(s, now)
+        exposure.is_no_vm_running(s) or exposure.are_all_suspended_or_exempt(s, now)
     ) and not image_locks.has_locks_to_release(s)
     return (
         still
-        and (departure.has_reported_vms_at_rest(s) or not unlisted.are_new_vms_reported(s))
+        and (departure.has_reported_vms_at_rest(s) or not lease_exemption.are_new_vms_reported(s))
         and not departure.awaits_adoption(s, now)
     )
 
@@ -386,7 +393,7 @@ def _may_be_readmitted(s: MastershipScope, node: NodeId) -> bool:
     A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
     """
     if agents.is_agent_running(s, node) or (
-        node in sync.nodes_named_in_recovery(s.replica.ledger) and not adopted.has_stored_term(s, node)
+        node in sync.nodes_named_in_recovery(s.replica.ledger) and not adoption_marks.has_stored_term(s, node)
     ):
         return False
     if not s.group.peers[node].inventory.instances:

@@ -45,7 +45,9 @@ def service_stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     """Return the time from which a node certainly does not run the service; None if that needs a report or a proof."""
     if s.group.is_member_or_pending(node):
         return None
-    known, proof, since = proofs.announcement_of(s, node), _committed_proof_kind(s, node), s.fencing.gone.get(node)
+    known = proofs.announcement_of(s, node)
+    proof = _committed_proof_kind(s, node)
+    since = s.fencing.gone.get(node)
     if proof is not None and (proof in FINAL or not known.stop_ms):
         return Instant(0)
     needs_proof = node in s.holders.unattended or (node in s.holders.possible and may_be_quorate(s, node))
@@ -95,7 +97,8 @@ def track_unattended(s: MastershipScope, now: Instant) -> None:
     With a database, these are all that are outside the view, because clients may still be writing to the old primary. A
     member that knows of no database still follows the Hellos of the others (`Holders.named_unattended`).
     """
-    holders, group = s.holders, s.group
+    holders = s.holders
+    group = s.group
     if holders.leased_since is None and s.lease.is_valid(now):
         holders.leased_since = now
     outside = {node for node in holders.possible if node != s.me and not group.is_member_or_pending(node)}
@@ -151,8 +154,10 @@ def on_lease_expired(s: MastershipScope, fact: LeaseExpired, now: Instant) -> No
 
 def on_view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
     """Take the possible holders from the Hellos of the members."""
-    formed, holders = fact.formed, s.holders
-    holders.possible, holders.remembering = set(formed.holders), formed.remembering
+    formed = fact.formed
+    holders = s.holders
+    holders.possible = set(formed.holders)
+    holders.remembering = formed.remembering
     if (holders.unattended & holders.named_unattended & formed.holders) - formed.unattended - formed.peers.keys():
         s.out.hello = True  # see `track_unattended`: this node's Hello was sent too early
     holders.unattended |= formed.unattended

@@ -11,7 +11,9 @@ RECORD = ("database", "lineage")
 """The kind and the key of the ledger's row."""
 LATE_MS = 4000
 """A standby lags if it still lacks what the primary had this long ago. That is a little less than the time between reports."""
-LAGGING, REPLAY_LAGGING, FOREIGN = "lagging", "replay-lagging", "foreign"
+LAGGING = "lagging"
+REPLAY_LAGGING = "replay-lagging"
+FOREIGN = "foreign"
 
 
 class Replica(NamedTuple):
@@ -74,8 +76,14 @@ def _replica_state(s: MastershipScope, server: Server, source: Server | None, sy
         state = databases.STANDBY if server.state == databases.STREAMING else server.state
         has = min(server.position, fork_position(server.history, source.history))
         return Replica(server, state, *((max(0, source.position - has), position_age_ms(s, has)) if has else ()))
-    late_ms, replay_ms = position_age_ms(s, stream.received), position_age_ms(s, stream.replayed)
-    state = LAGGING if late_ms >= LATE_MS else REPLAY_LAGGING if replay_ms >= LATE_MS else databases.STREAMING
+    late_ms = position_age_ms(s, stream.received)
+    replay_ms = position_age_ms(s, stream.replayed)
+    if late_ms >= LATE_MS:
+        state = LAGGING
+    elif replay_ms >= LATE_MS:
+        state = REPLAY_LAGGING
+    else:
+        state = databases.STREAMING
     state = server.state if server.state == databases.PAUSED else state
     return Replica(server, state, max(0, source.position - stream.received), late_ms)
 

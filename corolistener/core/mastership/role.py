@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from corolistener.core.model.config import Timing
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.lifecycle import Phase
-from corolistener.core.model.rows import Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.messages import Able
@@ -78,7 +77,8 @@ class Problem:
             self.since = now
         if found and (self.why or not self.looked):
             self.why = found
-        self.looked, self.found = True, found
+        self.looked = True
+        self.found = found
 
 
 @dataclass(slots=True)
@@ -135,14 +135,16 @@ class Standby:
     def begin_check(self, primary: NodeId, ticket: Ticket) -> Ticket:
         if primary != self.primary:
             self.failures = 0
-        self.primary, self.ticket = primary, ticket
+        self.primary = primary
+        self.ticket = ticket
         return ticket
 
     def record_outcome(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         """Record the outcome. A failed action is retried with exponential back-off."""
         self.ticket = None
         if outcome.result is Result.DONE:
-            self.failures, self.again_at = 0, Instant(now + FOLLOWS_MS)
+            self.failures = 0
+            self.again_at = Instant(now + FOLLOWS_MS)
             self.doubted_at = Instant(now + timing.retry_delay_ms(4))
         elif outcome.result is Result.SUPERSEDED:
             self.again_at = now
@@ -152,7 +154,8 @@ class Standby:
 
     def check_at_once(self, now: Instant) -> None:
         """Check at once, because there is a new primary."""
-        self.failures, self.again_at = 0, now
+        self.failures = 0
+        self.again_at = now
 
     def check_sooner(self) -> None:
         """Shorten the time after a successful check, because the server does not stream well. A back-off stays."""
@@ -190,19 +193,18 @@ class Locations:
     """The state of the calls to the hook `placed`.
 
     - `known`: the UUID and the node of each VM, as the manager has confirmed them or is being told by the call in flight.
-    - `compared`: the version of the ledger from which `known` was taken.
     """
 
     ticket: Ticket | None = None
     known: dict[VmName, tuple[str, NodeId]] = field(default_factory=dict)
-    compared: Version | None = None
     failures: int = 0
     again_at: Instant = Instant(0)
     refresh_at: Instant = Instant(0)
 
     def forget_known(self) -> None:
         """Make the next call pass all VMs."""
-        self.known, self.compared, self.refresh_at = {}, None, Instant(0)
+        self.known = {}
+        self.refresh_at = Instant(0)
 
 
 @dataclass(slots=True)

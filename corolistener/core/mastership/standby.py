@@ -35,7 +35,8 @@ def lacks_needed_replica(s: MastershipScope) -> bool:
 
 def follow_primary_if_due(s: MastershipScope, now: Instant) -> None:
     """Make the local database server a standby of the master's server. Wait if the local server may still be primary."""
-    me, master = s.nodelist_entry(s.me), s.elected.master
+    me = s.nodelist_entry(s.me)
+    master = s.elected.master
     if s.role.acting:
         s.out.told.pop("standby", None)  # a former primary must log that it follows again, even the same node as before
     primary = s.nodelist_entry(master) if master not in (None, s.me) else None

@@ -27,7 +27,8 @@ def own_announcement(s: MembershipScope) -> Known:
 
 def armed_announcement(s: MembershipScope) -> Known:
     """Return what this node announces while it is armed, and its watchdog may be a proof."""
-    timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
+    timing = s.config.timing
+    armed_ms = 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
     later = s.watchdog.offer
     if armed_ms and overlap.is_allowed(timing, s.watchdog.feeds_slowly):

@@ -23,7 +23,8 @@ def describe_mismatch(s: MembershipScope) -> str:
     runs = s.recount.runs
     if runs is None:
         return ""
-    cluster, entry = s.local_file.cluster, s.local_file.cluster.find_node(s.me)
+    cluster = s.local_file.cluster
+    entry = s.local_file.cluster.find_node(s.me)
     if runs.cluster and runs.cluster != cluster.name:
         return f"corosync runs cluster {runs.cluster}, the file says {cluster.name or 'none'}: {MEND}"
     if runs.node not in (NodeId(0), s.me):

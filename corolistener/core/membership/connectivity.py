@@ -27,7 +27,8 @@ PATIENCE_MS = 5000
 """How long (ms) a node may prevent a stable ring before the node stops its corosync. New links take seconds to connect."""
 CONNECT_MS = 3000
 """How long (ms) a link may be missing before it is logged. Less than PATIENCE_MS, so that it is logged before a stop."""
-RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
+RETURN_MS = 10_000
+RETURN_MOST_MS = 3_600_000
 """The back-off before a stopped corosync is started again (ms): initial value and upper limit. Each stop doubles the back-off.
 
 A link can seem repaired when it is not: the other node answers the survey while corosync's port is still blocked. Each attempt
@@ -90,13 +91,15 @@ def _forget_survey_if_harmless(s: MembershipScope) -> None:
     An unstable ring may grant a lease every few seconds. If each lease restarted the wait, the node would never leave.
     """
     if s.connectivity.since is None or not _prevents_stable_ring(s):
-        s.connectivity.links, s.connectivity.since = {}, None
+        s.connectivity.links = {}
+        s.connectivity.since = None
         s.connectivity.broken_at = None
 
 
 def _prevents_stable_ring(s: MembershipScope) -> bool:
     """Return whether this node disturbs a stable, quorate ring: this node reaches some nodes of the ring, but cannot join."""
-    links, ring = s.connectivity.links, _stable_ring(s, s.connectivity.links)
+    links = s.connectivity.links
+    ring = _stable_ring(s, s.connectivity.links)
     return s.me not in ring and _is_majority(s, ring) and any(reach_each_other(links, s.me, node) for node in ring)
 
 
@@ -123,7 +126,9 @@ def on_action_finished(s: MembershipScope, ticket: Ticket, outcome: Outcome, now
         mine.retry_at = Instant(now + RETURN_MS)
     elif ticket == mine.stopping:
         recent = mine.stopped_at is not None and now < mine.stopped_at + 2 * RETURN_MOST_MS
-        mine.out, mine.stopped_at, mine.since = True, now, None
+        mine.out = True
+        mine.stopped_at = now
+        mine.since = None
         mine.stops = mine.stops + 1 if recent else 1
     else:
         mine.out = False
@@ -147,7 +152,8 @@ def next_deadlines(s: MembershipScope) -> list[Instant]:
 
 def on_ring_links_changed(s: MembershipScope, event: RingLinksChanged) -> None:
     """Record and log which redundant ring links are down."""
-    old, new = set(s.connectivity.ring_links.down), set(event.down)
+    old = set(s.connectivity.ring_links.down)
+    new = set(event.down)
     for node, link in sorted(new - old):
         s.out.log(NoteCode.RING_LINK_DOWN, node=node, link=link)
     for node, link in sorted(old - new):

@@ -74,13 +74,6 @@ class ServiceReleased:
 
 
 @dataclass(frozen=True, slots=True)
-class Readmitted:
-    """The master has readmitted this member: its state matches the cluster's state."""
-
-    node: NodeId
-
-
-@dataclass(frozen=True, slots=True)
 class ViewFormed:
     """A new view was formed. All members have computed the same result."""
 
@@ -113,7 +106,6 @@ Fact = (
     | RestartAnnounced
     | NodeLeft
     | ServiceReleased
-    | Readmitted
     | ViewFormed
     | PrimaryViewJoined
     | HelloDue

@@ -4,12 +4,10 @@ This state changes only through CPG's events, in delivery order. Only `sent` and
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form_view
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import OLDEST_MEMBER, REFUSES_SINCE
-from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, Epoch, RingId
@@ -19,21 +17,6 @@ from corolistener.ids import Instant, NodeId
 
 MOST_OLD_ROUNDS = 10
 """After this number of consecutive rounds that refused daemons have begun, their rounds count as out of step with ours."""
-
-
-class PresentInputs(NamedTuple):
-    """Memo key of `Group.present`."""
-
-    ring_nodes: tuple[NodeId, ...]
-    members: tuple[NodeId, ...]
-    view_nodes: tuple[NodeId, ...]
-
-
-class FilesInputs(NamedTuple):
-    """Memo key of `Group.files`."""
-
-    present: tuple[NodeId, ...]
-    files: list[ConfigId]
 
 
 @dataclass(slots=True)
@@ -94,12 +77,6 @@ class Group:
     """Why each node last left the view, for operators."""
     rebooting: dict[NodeId, Instant] = field(default_factory=dict)
     """When each hypervisor left for a reboot, until it is a member again."""
-    news: int = 0
-    """A counter that increases when a member reports its VMs or its storage, a view is formed, or a member is readmitted."""
-    _present: tuple[NodeId, ...] = ()
-    _present_memo: Memo = field(default_factory=Memo)
-    _files: dict[NodeId, ConfigId] = field(default_factory=dict)
-    _files_memo: Memo = field(default_factory=Memo)
 
     @property
     def here(self) -> tuple[NodeId, ...]:
@@ -120,15 +97,7 @@ class Group:
     @property
     def present(self) -> tuple[NodeId, ...]:
         """The nodes of the view whose daemon is in the group."""
-        inputs = PresentInputs(
-            ring_nodes=self.ring_nodes,
-            members=self.members,
-            view_nodes=tuple(self.peers),
-        )
-        if self._present_memo.update_if_changed(inputs):
-            here = set(self.ring_nodes) & set(self.members)
-            self._present = tuple(node for node in sorted(self.peers) if node in here)
-        return self._present
+        return tuple([node for node in sorted(self.peers) if node in self.members and node in self.ring_nodes])
 
     @property
     def has_view(self) -> bool:
@@ -157,14 +126,8 @@ class Group:
 
     @property
     def files(self) -> dict[NodeId, ConfigId]:
-        """The corosync.conf of each node in `present`. Callers must not change this dict."""
-        inputs = FilesInputs(
-            present=self.present,
-            files=[peer.file for peer in self.peers.values()],
-        )
-        if self._files_memo.update_if_changed(inputs):
-            self._files = {node: self.peers[node].file for node in self.present}
-        return self._files
+        """The corosync.conf of each node in `present`."""
+        return {node: self.peers[node].file for node in self.present}
 
     def is_member_or_pending(self, node: NodeId) -> bool:
         """Return whether a node is in the view, or its daemon is restarting."""
@@ -191,7 +154,8 @@ class Group:
         self.peers = {node: replace(peer, owned=True) for node, peer in self.peers.items()}
 
     def open_state_exchange(self, now: Instant) -> None:
-        self.open, self.round_since = True, now
+        self.open = True
+        self.round_since = now
         self.spoke.clear()
         self.said.clear()
 
@@ -210,7 +174,10 @@ class Group:
     def apply_ring_change(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
-        self.ring, self.ring_nodes, self.ring_wall_s, self.ring_since = event.ring, event.nodes, event.wall_s, now
+        self.ring = event.ring
+        self.ring_nodes = event.nodes
+        self.ring_wall_s = event.wall_s
+        self.ring_since = now
         self._reset_for_new_membership()
         self.down.clear()
         lost = self._remove_lost_nodes(node for node in {*self.peers, *self.pending} if node not in event.nodes)
@@ -338,10 +305,6 @@ class Group:
         if sender not in self.peers:
             return False
         before = self.peers[sender]
-        self.news += before.health.storages != message.health.storages
-        self.news += before.health.state_disk != message.health.state_disk
-        self.news += before.health.uplinks != message.health.uplinks
-        self.news += (before.health.wired, before.health.cardless) != (message.health.wired, message.health.cardless)
         self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
         return before.unable != message.why
 
@@ -352,7 +315,6 @@ class Group:
 
     def record_inventory(self, sender: NodeId, inventory: Inventory) -> None:
         """Record a node's new inventory of VM instances."""
-        self.news += 1
         if sender in self.said:
             self.said[sender] = replace(self.said[sender], inventory=inventory)
         if sender in self.peers:
@@ -414,8 +376,8 @@ class Group:
         self.declared.clear()
         self.rebooting = {node: at for node, at in self.rebooting.items() if node not in self.peers}
         self.epoch = formed.epoch
-        self.formed_once, self.recovery = True, max(self.recovery, formed.recovery)
-        self.news += 1
+        self.formed_once = True
+        self.recovery = max(self.recovery, formed.recovery)
         return formed
 
     def overdue_nodes(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
@@ -446,10 +408,13 @@ class Group:
 
     def on_corosync_lost(self) -> None:
         """Clear the ring, the group, the round and the view, because corosync is gone."""
-        self.ring, self.ring_nodes, self.members = NO_RING, (), ()
+        self.ring = NO_RING
+        self.ring_nodes = ()
+        self.members = ()
         self.hung.clear()
         self.refused.clear()
-        self.open, self.sent = False, None
+        self.open = False
+        self.sent = None
         self._reset_for_new_membership()
         self.down.clear()
         self.said.clear()

@@ -90,7 +90,8 @@ class Processes:
 
     def _filter_message(self, event: Delivered, out: Out) -> tuple[Event, ...]:
         """Accept, buffer or drop a message, depending on whether the sending process is its node's daemon."""
-        sender, pid = event.sender, event.pid
+        sender = event.sender
+        pid = event.pid
         if isinstance(event.message, Heartbeat | Hello) and event.message.protocol < self.lowest_level:
             self.old_levels[sender, pid] = event.message.protocol
             self.early.pop((sender, pid), None)
@@ -164,7 +165,8 @@ class Processes:
         others = self.here.get(node, NO_PIDS) - {pid}
         for other in sorted(others - self.beside.get(node, NO_PIDS)):
             out.log(NoteCode.SECOND_PROCESS, node=node, pid=other, daemon=pid)
-        self.said[node], self.beside[node] = pid, others
+        self.said[node] = pid
+        self.beside[node] = others
         self.known.add(node)
         if node not in self.gone:
             return ()

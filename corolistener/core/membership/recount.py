@@ -32,7 +32,8 @@ def on_quorum_changed(s: MembershipScope, event: QuorumChanged, now: Instant) ->
     """Start to watch votequorum when quorum is lost but the ring stays the same."""
     recount = s.recount
     if event.quorate:
-        recount.had, recount.until = event.ring, None
+        recount.had = event.ring
+        recount.until = None
     elif event.ring != recount.had:
         recount.until = None
     elif recount.until is None:
@@ -56,7 +57,8 @@ def _pass_ledger_quorum_to_corosync(s: MembershipScope, now: Instant) -> None:
 
     votequorum always adds the votes of a quorum device to the expected votes. two_node implies wait_for_all.
     """
-    quorum, there = s.quorum, _votes_present(s.quorum, s.group.ring_nodes)
+    quorum = s.quorum
+    there = _votes_present(s.quorum, s.group.ring_nodes)
     if not s.quorate or quorum.said or s.me != min(s.group.present, default=0) or now < s.recount.lower_at:
         return
     if s.replica.overruled and there > quorum.offered:
@@ -70,7 +72,8 @@ def _pass_ledger_quorum_to_corosync(s: MembershipScope, now: Instant) -> None:
 
 def correct_expected_votes(s: MembershipScope, now: Instant) -> None:
     """Set the expected votes if votequorum does not correct itself. Retry if the change was refused or had no effect."""
-    recount, quorum = s.recount, s.quorum
+    recount = s.recount
+    quorum = s.quorum
     _pass_ledger_quorum_to_corosync(s, now)
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
     if not watched or not is_threshold_too_high(quorum, s.group.ring_nodes):

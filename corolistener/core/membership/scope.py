@@ -10,7 +10,7 @@ from corolistener.core.membership.processes import Processes
 from corolistener.core.membership.standing import Standing
 from corolistener.core.model.arming import Arming
 from corolistener.core.model.config import Config, NodeEntry
-from corolistener.core.model.hold.own import OwnHold
+from corolistener.core.model.hold.local_hold import OwnHold
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import sort_by_priority
 from corolistener.core.model.quorum import Quorum
@@ -21,10 +21,8 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId
 
-BURST, BURST_EACH_MS = 48, 40
-"""A burst begins at BURST more definitions and rows than one in every BURST_EACH_MS. A new VM causes three to five."""
-BURST_MS = 3000
-"""How long a burst lasts after that. It covers the batches until the next rows."""
+FREE_PASSES = 12
+"""The number of passes that may follow each other at once. A single start or stop needs fewer, so it never waits."""
 
 
 @dataclass(slots=True)
@@ -38,27 +36,18 @@ class Pace:
     """Latest time of the next full reconciliation pass if no event arrives. Heartbeats and watchdog feeding need no pass."""
     last_pass_was_idle: bool = False
     """True if the last reconciliation pass left no work. The next pass is then needed only after a new event."""
-    batch_at: Instant = Instant(0)
-    """In a burst, the time of the next pass (core/pass_gate)."""
-    burst_until: Instant = Instant(0)
-    drained_at: Instant = Instant(0)
-    """When the leaky bucket that detects bursts is empty."""
+    allowed_at: Instant = Instant(0)
+    """The earliest time of a pass for an event that can wait (core/pass_gate)."""
 
-    def count_toward_burst(self, count: int, now: Instant) -> None:
-        """Record new definitions, or rows of adoptions. Many in a short time begin or prolong a burst."""
-        full = now + BURST * BURST_EACH_MS
-        self.drained_at = Instant(min(max(self.drained_at, now) + count * BURST_EACH_MS, full))
-        if count and self.drained_at == full:
-            self.burst_until = Instant(now + BURST_MS)
-
-    def prolong_burst(self, now: Instant) -> None:
-        """Let a burst go on, if there is one. The labels of its VMs may be written more slowly than a burst begins."""
-        if now < self.burst_until:
-            self.burst_until = Instant(now + BURST_MS)
+    def record_pass(self, interval_ms: int, now: Instant) -> None:
+        """Limit the following passes to one for each `interval_ms`, as a leaky bucket of FREE_PASSES."""
+        filled = max(self.allowed_at, now - FREE_PASSES * interval_ms)
+        self.allowed_at = Instant(min(filled, now) + interval_ms)
 
     def postpone_pass(self) -> None:
-        """Leave the work of an event to the next pass of the burst."""
-        self.due, self.last_pass_was_idle = min(self.due or self.batch_at, self.batch_at), False
+        """Leave the work of an event to the next pass that is allowed."""
+        self.due = min(self.due or self.allowed_at, self.allowed_at)
+        self.last_pass_was_idle = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -143,7 +132,7 @@ class MembershipScope:
         return View(self.group.ring, self.quorate, ranked, self.in_force.nodes)
 
     def log_if_changed(self, key: str, code: NoteCode, **fields: object) -> None:
-        """Write a log entry, unless it repeats the previous entry with the same key."""
+        """Write a log entry, unless it repeats the previous entry with the same key. Each rule needs a key of its own."""
         text = ",".join([code.value, *(f"{name}={value}" for name, value in fields.items())])
         if self.out.told.get(key) != text:
             self.out.told[key] = text

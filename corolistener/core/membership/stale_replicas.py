@@ -55,5 +55,10 @@ def find_foreign_ledgers(owners: Mapping[NodeId, str], owned: bool) -> dict[Node
     if not owned:
         return {}
     counted = Counter(owner for owner in owners.values() if owner).most_common(2)
-    most = "" if len(counted) == 2 and counted[0][1] == counted[1][1] else counted[0][0] if counted else ""
+    if len(counted) == 2 and counted[0][1] == counted[1][1]:
+        most = ""
+    elif counted:
+        most = counted[0][0]
+    else:
+        most = ""
     return {node: owner for node, owner in owners.items() if owner not in ("", most)}

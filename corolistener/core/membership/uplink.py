@@ -56,7 +56,8 @@ def end_doubt_if_all_present(s: MembershipScope, now: Instant) -> list[Instant]:
 
     A ring that the interruption has broken ends within a lease.
     """
-    back_at, timing = s.uplink.back_at, s.config.timing
+    back_at = s.uplink.back_at
+    timing = s.config.timing
     if back_at is None:
         return []
     whole = all(entry.id in s.group.peers for entry in s.in_force.nodes)

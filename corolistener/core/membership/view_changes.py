@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.membership import admission, cluster_identity, old_daemons, verdict, votes
 from corolistener.core.membership.facts import (
@@ -14,7 +13,6 @@ from corolistener.core.membership.facts import (
     NodesLost,
     PrimaryViewJoined,
     QuorumLost,
-    Readmitted,
     RestartAnnounced,
     RingLeft,
     ServiceReleased,
@@ -22,7 +20,6 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.model.config import Cluster, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import build_voter_lists
 from corolistener.core.model.rows import Version
@@ -39,7 +36,8 @@ def on_ring_changed(s: MembershipScope, event: RingChanged, now: Instant) -> Fac
     s.out.log(NoteCode.RING, ring=event.ring, nodes=",".join(map(str, event.nodes)))
     if s.group.ring == NO_RING:
         s.connectivity.out = False  # corosync runs again, even if this daemon did not start it
-    alive, pending = set(s.group.peers), dict(s.group.pending)
+    alive = set(s.group.peers)
+    pending = dict(s.group.pending)
     yield from report_lost_nodes(s, s.group.apply_ring_change(event, now), alive, pending)
     yield RingLeft()
     s.lease.on_new_ring(now)
@@ -51,7 +49,8 @@ def on_group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> F
             s.out.log(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
             if why is Departure.LEAVE:
                 yield RestartAnnounced(node)
-    alive, pending = set(s.group.peers), dict(s.group.pending)
+    alive = set(s.group.peers)
+    pending = dict(s.group.pending)
     yield from report_lost_nodes(s, s.group.apply_group_change(event, now), alive, pending)
 
 
@@ -79,7 +78,8 @@ def report_lost_nodes(
 
 
 def on_quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
-    s.quorum.ring, s.quorum.said = event.ring, event.quorate
+    s.quorum.ring = event.ring
+    s.quorum.said = event.quorate
     if not event.quorate and not s.quorum.quorate and not _may_win_arbiter_vote(s, s.group.ring_nodes):
         yield from end_lease(s, Reason.QUORUM_LOST)
         yield QuorumLost(had=False)
@@ -131,41 +131,21 @@ def _apply_arbiter_decision(s: MembershipScope) -> None:
     """Take over the arbiter's decision. Until the end of `update_quorum`, `matched` says only whether corosync has reported."""
     left_out = s.arbiter.won if s.arbitrated else None
     s.lease.stirred = s.lease.stirred or left_out != s.quorum.left_out
-    s.quorum.left_out, s.quorum.deciding = left_out, False
-
-
-class WholesInputs(NamedTuple):
-    """Memo key: while it is unchanged, `Quorum.wholes` and `Quorum.exclusive` are current."""
-
-    nodes_in_force: tuple[NodeEntry, ...]
-    local_cluster: Cluster
-    known_nodes: frozenset[NodeId]
-    sure_nodes: frozenset[NodeId]
-    votes: dict[NodeId, int]
-    offered_votes: int
-    two_node: bool
+    s.quorum.left_out = left_out
+    s.quorum.deciding = False
 
 
 def _update_voter_lists(s: MembershipScope) -> Facts:
-    """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
+    """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`)."""
     quorum = s.quorum
     quorum.without = _out_of_sync_sets(s)
-    inputs = WholesInputs(
-        nodes_in_force=s.in_force.nodes,
-        local_cluster=s.local_file.cluster,
-        known_nodes=frozenset(s.replica.ledger.known),
-        sure_nodes=s.replica.sure,
-        votes=quorum.votes,
-        offered_votes=quorum.offered,
-        two_node=quorum.two_node,
-    )
-    if not quorum.weighed.update_if_changed(inputs):
-        return
+    before = quorum.wholes
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     quorum.wholes = build_voter_lists(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
-    yield VotesChanged()
+    if quorum.wholes != before:
+        yield VotesChanged()
 
 
 def _out_of_sync_sets(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
@@ -173,14 +153,20 @@ def _out_of_sync_sets(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
     version, without = (Version(), ()) if s.replica.doubt else (s.replica.version, s.replica.without)
     for peer in s.group.peers.values():
         if not peer.doubt and peer.ledger > version:
-            version, without = peer.ledger, tuple(map(frozenset, peer.without))
+            version = peer.ledger
+            without = tuple(map(frozenset, peer.without))
     return without or ((frozenset({s.me}),) if s.replica.abstains else ())
 
 
 def on_votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
-    s.quorum.needed, s.quorum.device, s.quorum.expected = event.quorum, event.device, event.expected
-    s.quorum.votes, s.quorum.two_node, s.quorum.offered = dict(event.votes), event.two_node, event.offered
-    s.quorum.own, s.quorum.unserved = event.own, event.unserved
+    s.quorum.needed = event.quorum
+    s.quorum.device = event.device
+    s.quorum.expected = event.expected
+    s.quorum.votes = dict(event.votes)
+    s.quorum.two_node = event.two_node
+    s.quorum.offered = event.offered
+    s.quorum.own = event.own
+    s.quorum.unserved = event.unserved
     s.quorum.counted_in = s.quorum.ring
     s.lease.stirred = True
     yield from _update_voter_lists(s)
@@ -277,12 +263,10 @@ def on_duties_released(s: MembershipScope, sender: NodeId, message: Released) ->
         yield ServiceReleased(sender)
 
 
-def on_readmission(s: MembershipScope, message: Verdict) -> Facts:
+def on_readmission(s: MembershipScope, message: Verdict) -> None:
     peer = s.group.peers.get(message.node)
     if peer is not None and peer.incarnation == message.incarnation and peer.disallowed:
         s.group.peers[message.node] = replace(peer, disallowed=False)
-        s.group.news += 1
-        yield Readmitted(message.node)
         s.out.log(NoteCode.ADMITTED, node=message.node)
 
 
@@ -291,12 +275,14 @@ def form_view_if_complete(s: MembershipScope, now: Instant) -> Facts:
     if not s.group.complete:
         return
     mine = s.group.said.get(s.me)
-    before, pending = {*s.group.peers, *s.group.pending}, dict(s.group.pending)
+    before = {*s.group.peers, *s.group.pending}
+    pending = dict(s.group.pending)
     refused_before = set(s.group.refused)
     formed = s.group.close_state_exchange(now)
     yield from report_lost_nodes(s, tuple(sorted(before.intersection(s.group.refused))), pending=pending)
     old_daemons.forget_logged_members(s)
-    expired, database = s.standing.lease_expired, s.config.database
+    expired = s.standing.lease_expired
+    database = s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _is_announcement_current(s):
         s.out.hello = _have_settings_changed(s, mine)
     if refused_before.intersection(formed.peers):
@@ -397,7 +383,8 @@ def declare_silent_nodes_absent(s: MembershipScope, now: Instant) -> None:
 
     A stalled ring silences healthy members too, and would deliver the declaration when they are heard again.
     """
-    timing, group = s.config.timing, s.group
+    timing = s.config.timing
+    group = s.group
     lease_ms = timing.lease_ms if s.lease.is_valid(now) and not s.lease.stalled else None
     silent = group.overdue_nodes(now, timing.hello_ms, lease_ms, timing.restart_ms)
     if not silent:
@@ -414,7 +401,8 @@ def declare_silent_nodes_absent(s: MembershipScope, now: Instant) -> None:
 
 def next_deadlines(s: MembershipScope, now: Instant) -> list[Instant]:
     """Return when a node may be declared absent, or declared absent again."""
-    timing, group = s.config.timing, s.group
+    timing = s.config.timing
+    group = s.group
     at = [*group.declared.values(), *(Instant(since + timing.restart_ms) for since in group.pending.values())]
     if group.open:
         at += group.hello_deadlines(timing.hello_ms)

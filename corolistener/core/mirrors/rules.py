@@ -1,6 +1,6 @@
 """What a host may do with its copy of a mirror (safety rule 52; tests/models/mirror.pml).
 
-Facts come in, and answers go out. core/mirrors/tending gathers the facts, and acts.
+Facts come in, and answers go out. core/mirrors/local_copies gathers the facts, and acts.
 
 Safety rule 52, the copy that counts: A copy of a mirror that lacks an acknowledged write is excluded by a committed row, or is
 not UpToDate in its own DRBD.
@@ -11,7 +11,7 @@ A mirror's row may name the only host whose copy counts, with a new number each 
    which the daemon writes only while a committed row names its host. The handler knows only the mirror's name. So a mirror
    that is being removed gets no permit, and an attach and the daemon's start remove a permit with another id.
 2. Take. A host with an UpToDate copy asks for the row if it owns the disk and has no good peer, or if the other copy must
-   catch up. The master refuses if the row names the other host, or if that host may write (core/mirrors/deciding).
+   catch up. The master refuses if the row names the other host, or if that host may write (core/mirrors/row_changes).
 3. Return. Only the named host ends the exclusion. It removes the permit, then sees the peer UpToDate, and never uses that
    number again. Its own copy must be whole.
 4. Promote only an UpToDate copy that no row excludes, under a lease. The host of the VM's committed placement owns the disk,

@@ -74,15 +74,13 @@ class Tending:
 class Mirrors:
     """The mirrors as this node knows them.
 
-    - `rows`, `users`: the ledger's mirrors at `version`, and the VMs that name them, by name.
+    - `rows`, `users`: the ledger's mirrors, and the VMs that name them, by name.
     - `upkeep`: the ledger's rows about their upkeep, by id.
     - `changed`: for each row, a version that is not older than its last change.
     - `host`, `copies`: the last listing. `copies` and `tending` are keyed by id.
     - `hosts`, `reports`: what the members have reported in this view, which began at `formed_at`.
-    - `turn`: rises with each listing, report and outcome.
     """
 
-    version: Version | None = None
     rows: dict[str, Mirror] = field(default_factory=dict)
     users: dict[str, list[Placed]] = field(default_factory=dict)
     upkeep: dict[str, Upkeep] = field(default_factory=dict)
@@ -94,7 +92,6 @@ class Mirrors:
     reports: dict[NodeId, dict[str, CopyReport]] = field(default_factory=dict)
     formed_at: Instant = Instant(0)
     told: MirrorReport | None = None
-    turn: int = 0
 
 
 @dataclass(slots=True, kw_only=True)

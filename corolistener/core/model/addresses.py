@@ -8,7 +8,9 @@ from corolistener.core.model.vm import Vm
 
 MOST = 4
 """The maximum number of addresses of one VM."""
-ALIVE, SILENT, UNKNOWN = "alive", "silent", "unknown"
+ALIVE = "alive"
+SILENT = "silent"
+UNKNOWN = "unknown"
 """What a ping shows about a VM. UNKNOWN: the VM has no address that could be pinged."""
 
 

@@ -22,7 +22,10 @@ from corolistener.core.model.rows import Known, Panic, Version
 KEY = "disarmed"
 """The key in `Known.later`. It is also the text of `Known.weak`."""
 _EVIDENCE = re.compile(r"disarmed by (.*), ledger (\S+)")
-ASKED, DOWN, FED, MISSING = "asked", "down", "fed", "missing"
+ASKED = "asked"
+DOWN = "down"
+FED = "fed"
+MISSING = "missing"
 """The steps in a node's row: it asks to stand down; it has; it has, but its watchdog cannot be stopped; it missed `arm`."""
 
 
@@ -105,7 +108,8 @@ def notice_of(known: Known | None) -> Notice | None:
 
 def has_stood_down(known: Known | None, panic: Panic | None) -> bool:
     """Return whether a node's row says that the node has stood down for the order in force."""
-    notice, order = notice_of(known), disarm_order_of(panic)
+    notice = notice_of(known)
+    order = disarm_order_of(panic)
     return notice is not None and order is not None and notice.token == order.token and notice.step in (DOWN, FED)
 
 

@@ -86,7 +86,8 @@ class OpenEnum(Enum):
         if not isinstance(value, str):
             return None
         unknown = object.__new__(cls)
-        unknown._name_, unknown._value_ = "UNKNOWN", value
+        unknown._name_ = "UNKNOWN"
+        unknown._value_ = value
         found = cls._value2member_map_.setdefault(value, unknown)
         assert isinstance(found, cls)
         return found

@@ -41,7 +41,8 @@ need the report of an instance, or of a definition with other disks."""
 _REPORTED = ("needs", "cpu", "host_cpu", "loses", "prefer", "written")
 _LASTING = tuple(each.name for each in fields(VmLater) if each.name not in _REPORTED)
 """The fields of `Vm.later` that a row keeps if a report lacks them."""
-NEEDS_MOST, LENGTH_MOST = 96, 256
+NEEDS_MOST = 96
+LENGTH_MOST = 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.
 """

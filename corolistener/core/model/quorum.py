@@ -20,7 +20,6 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from corolistener.core.model.memo import Memo
 from corolistener.core.model.view import NO_RING, RingId
 from corolistener.ids import NodeId
 
@@ -141,8 +140,6 @@ class Quorum:
     wholes: tuple[Whole, ...] = ()
     without: tuple[frozenset[NodeId], ...] = ()
     """While nodes are out of sync: sets of nodes whose votes do not count. A quorum must hold without each set."""
-    weighed: Memo = field(default_factory=Memo)
-    """The inputs from which `wholes` was computed."""
 
     @property
     def awaits_count(self) -> bool:

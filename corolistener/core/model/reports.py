@@ -165,7 +165,7 @@ class Inventory:
     - `migrated`: VMs whose current move has ended here with a successful live migration.
     - `tpm_kept`: the `migrated` VMs whose TPM state is still on the node.
     - `unresumed`: VMs that are moving to the node, and have certainly not run there in this move.
-    - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
+    - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/definition_reports).
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
     `unprotected_named` has the first of them, each with the reason. No decision reads it.

@@ -30,7 +30,7 @@ class Version:
     """A position in the history of the ledger.
 
     - `seq`: the sequence number of the ring, plus RINGS times the number of the last recovery. So every comparison of versions,
-      even by an older daemon, prefers the history of the later recovery (core/ledger/recovered).
+      even by an older daemon, prefers the history of the later recovery (core/ledger/forced_recovery).
     - `term`: the number of the term within that ring.
     - `opener`: the incarnation of the daemon that opened the term. It distinguishes terms that were opened with the same number
       in different partitions.
@@ -87,7 +87,7 @@ class RowLater:
     """The type of `Placed.later`. Set fields with `later.with_fields`, not with `replace`.
 
     - `wish`: what an operator wants of the VM (core/ledger/wishes).
-    - `adopted`: the ledger version to which the row was added, until the VM's node has stored that (core/ledger/adopted).
+    - `adopted`: the ledger version to which the row was added, until its node has stored that (core/ledger/adoption_marks).
     - `series`: a name for the ledger version that got the VM's first copy (core/ledger/copies).
     - `cancelled_by`: the operator who has cancelled the move.
     - `abandoned`: the move whose target must destroy what has arrived.
@@ -242,8 +242,12 @@ class Rows:
     @staticmethod
     def merge(changes: Iterable["Rows"]) -> "Rows":
         """Merge several changes into one, for a single write. Later changes win."""
-        ledger, calm = Ledger(), False
-        gone, voided, recalled, dismissed = set[VmName](), set[NodeId](), set[NodeId](), set[NodeId]()
+        ledger = Ledger()
+        calm = False
+        gone = set[VmName]()
+        voided = set[NodeId]()
+        recalled = set[NodeId]()
+        dismissed = set[NodeId]()
         extras = dict[tuple[str, str], Extra]()
         for rows in changes:
             ledger.apply_rows(rows)
@@ -328,7 +332,8 @@ class Ledger:
             self._add_placement(each)
         if rows.panic is not None or rows.calm:
             self.panic = rows.panic
-        self.cluster, self.owned = rows.cluster or self.cluster, self.owned or rows.owned
+        self.cluster = rows.cluster or self.cluster
+        self.owned = self.owned or rows.owned
         for extra in rows.extras:
             self.extras.pop((extra.kind, extra.key), None)
             if extra.text:
@@ -408,7 +413,8 @@ class Ledger:
 
     def proof_about(self, node: NodeId) -> Proven | None:
         """Return the proof that a node runs nothing, if the proof is about the node's latest known boot; else None."""
-        proof, known = self.proofs.get(node), self.known.get(node)
+        proof = self.proofs.get(node)
+        known = self.known.get(node)
         return proof if proof is not None and (known is None or proof.boot == known.boot) else None
 
     def placements_on(self, node: NodeId) -> tuple[Placed, ...]:

@@ -37,7 +37,7 @@ class Epoch:
 
 
 class AbsenceKey(NamedTuple):
-    """Memo key: a node that stands aside declares itself absent again when the key changes."""
+    """A node that stands aside declares itself absent again when the key changes."""
 
     ring: RingId
     epoch: Epoch

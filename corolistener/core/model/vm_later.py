@@ -16,7 +16,7 @@ class Needs(NamedTuple):
 
     - `resources`: the names of what each node examines, such as `bridge vmbr0`, even of kinds that this release does not know.
     - `volumes`: the paths of the volumes that must be active. Only with `[vms] activation` does a VM have any.
-    - `mirrors`: the mirrors of which the node must have a current copy. core/mirrors/knowledge has the answer.
+    - `mirrors`: the mirrors of which the node must have a current copy. core/mirrors/mirror_state has the answer.
     - `copied`: True while the copies of the VM's firmware variables and TPM state are current. The plain ties of these kinds
       then do not count. They stay in the row, and count again after a report without `copied`.
     """

@@ -19,7 +19,9 @@ def request_fence(s: OperatorsScope, node: NodeId) -> Rows:
         s.fencing.request_fence(node)
         return EMPTY
     if not held and (node in s.group.peers or node in s.group.ring_nodes):
-        hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded_vms(s, node))
+        hint = (
+            "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" if storage.stranded_vms(s, node) else ""
+        )
         raise Refusal("member", f"{presence.node_name(s, node)} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:
         mend = f"`corolistener fence agent add {presence.command_argument(s, node)} PROGRAM` adds one"

@@ -3,25 +3,17 @@
 The master sends its grant before the change. If it failed in between, an earlier command would win (safety rule 50).
 """
 
-from typing import assert_never
-
-from corolistener.core.ledger import member_reports, replication, wishes
-from corolistener.core.model.rows import Placed, is_same_term
-from corolistener.core.model.wish import Goal
-from corolistener.core.operators.following import UNSTORED
+from corolistener.core.ledger import replication
+from corolistener.core.model.rows import is_same_term
+from corolistener.core.operators import vm_decisions
 from corolistener.core.operators.pending import Unconfirmed
+from corolistener.core.operators.request_progress import UNSTORED
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade
 from corolistener.core.protocol.messages import Granted
 from corolistener.core.protocol.requests import (
-    CancelRequest,
-    ForgetRequest,
-    MoveRequest,
     PolicyRequest,
-    RestartRequest,
-    StartRequest,
-    StopRequest,
     VmRequest,
 )
 from corolistener.ids import Instant
@@ -36,7 +28,7 @@ def remember_request(s: OperatorsScope, event: RequestMade) -> None:
 def on_grant_received(s: OperatorsScope, grant: Granted) -> None:
     each = s.requests.unconfirmed.get(grant.request)
     row = None if each is None else s.replica.ledger.placements.get(each.request.name)
-    if each is None or row is None or not _must_await_commit(s, each.request, row):
+    if each is None or row is None or not vm_decisions.must_await_commit(s, each.request, row):
         _answer_with_grant(s, grant)
         return
     each.grant = grant
@@ -45,20 +37,6 @@ def on_grant_received(s: OperatorsScope, grant: Granted) -> None:
     followed = s.requests.followed.get(grant.request)
     if followed is not None and grant.request in s.requests.asked:
         s.requests.asked.track_request(grant.request, max(followed.until, s.requests.asked.until[grant.request]))
-
-
-def _must_await_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
-    match request:
-        case StartRequest() | StopRequest() | RestartRequest() | ForgetRequest():
-            return True
-        case PolicyRequest(name, policy):
-            return policy.managed is False and member_reports.instance_report(s, name, row.node) is not None
-        case MoveRequest():
-            return wishes.wish_of(s, row) is not None
-        case CancelRequest():
-            return False
-        case _:
-            assert_never(request)
 
 
 def answer_settled_grants(s: OperatorsScope, now: Instant) -> None:
@@ -86,7 +64,7 @@ def _answer_if_committed(s: OperatorsScope, each: Unconfirmed, grant: Granted) -
     one for this request, unless another master has overtaken it."""
     if s.replica.version == each.at:
         return
-    shown = _is_in_ledger(s, each)
+    shown = vm_decisions.is_in_ledger(s, each)
     each.applied = each.applied or shown
     if not replication.is_committed(s, each.request.name, replication.committed_index(s)):
         return
@@ -99,33 +77,6 @@ def _answer_if_committed(s: OperatorsScope, each: Unconfirmed, grant: Granted) -
         s.requests.asked.send_final_answer(grant.request, "timed-out", (("why", why),), s.out)
     else:
         s.requests.asked.send_final_answer(grant.request, "failed", (("why", UNSTORED),), s.out)
-
-
-def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
-    row = s.replica.ledger.placements.get(each.request.name)
-    if row is None or each.before is None:
-        return isinstance(each.request, ForgetRequest | PolicyRequest)
-    anew = row.generation != each.before.generation
-    match each.request:
-        case StartRequest():
-            return row.on and not wishes.wants_instance_ended(s, row)
-        case StopRequest(force=force):
-            return not row.on or _has_wish(s, row, Goal.STOP, force)
-        case RestartRequest(force=force):
-            return anew or _has_wish(s, row, Goal.RESTART, force)
-        case MoveRequest():
-            return anew or bool(row.to)
-        case ForgetRequest():
-            return each.applied and row != each.before  # a user has started the VM, and it was adopted again
-        case PolicyRequest() | CancelRequest():
-            return False
-        case _:
-            assert_never(each.request)
-
-
-def _has_wish(s: OperatorsScope, row: Placed, goal: Goal, force: bool) -> bool:
-    wish = wishes.wish_of(s, row)
-    return wish is not None and wish.goal is goal and wish.force == force
 
 
 def _answer_with_grant(s: OperatorsScope, grant: Granted) -> None:

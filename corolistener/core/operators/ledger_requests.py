@@ -7,9 +7,9 @@ operator gets the answer when the ledger change is committed. After `disarm` and
 from collections.abc import Iterable, Sequence
 from typing import assert_never
 
-from corolistener.core.fencing import alone, proofs, schedule, side, side_text
+from corolistener.core.fencing import proofs, schedule, side, side_text, surviving_half
 from corolistener.core.fencing.kinds import ByOperator
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.hold_status import held_nodes
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
@@ -35,14 +35,16 @@ def on_request(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     match event:
         case ConfirmAsked(_, node, by):
             known = proofs.announcement_of(s, node)
-            why, message = _why_confirm_is_refused(s, node), Confirm(node, known.boot, by)
+            why = _why_confirm_is_refused(s, node)
+            message = Confirm(node, known.boot, by)
             since = schedule.timeouts_start_at(s, node) if node in s.fencing.gone else now
             delay_ms = max(0, since + ByOperator().evidence_delay_ms(known) - now)
         case AlarmAsked():
             message = _alarm_message(event)
             why = _why_arming_is_refused(s, message, now) if event.by else _why_panic_is_refused(s, message)
         case LedgerAsked(_, by):
-            why, message = _why_opening_is_refused(s, now), OpenLedger(s.group.ring, by)
+            why = _why_opening_is_refused(s, now)
+            message = OpenLedger(s.group.ring, by)
         case RecoveryAsked():
             why, message = lost_majority.build_recover_order(s, event, now)
         case _:
@@ -92,7 +94,7 @@ def _why_confirm_is_refused(s: OperatorsScope, node: NodeId) -> str:
         return f"{presence.node_name(s, node)} is here: only a node that is gone can be confirmed; {way}"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
         return f"{presence.node_name(s, node)} never was part of this cluster's quorum"
-    return MASTER_RESTARTS if s.elected.master in s.group.pending else alone.why_half_is_barred(s)
+    return MASTER_RESTARTS if s.elected.master in s.group.pending else surviving_half.why_half_is_barred(s)
 
 
 def _why_opening_is_refused(s: OperatorsScope, now: Instant) -> str:

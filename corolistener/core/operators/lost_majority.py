@@ -9,10 +9,10 @@ from dataclasses import dataclass
 
 from corolistener.core.fencing import proofs
 from corolistener.core.fencing.kinds import ByOperator
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.hold_status import held_nodes
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import cluster_identity, presence
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage
 from corolistener.core.model.rows import RECOVERY_MOST, Version
 from corolistener.core.operators.scope import OperatorsScope
@@ -47,7 +47,8 @@ class Prospect:
 
 def preview_recovery(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
     """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
-    found, ledger = witnesses.member_versions(s, trusted=True), s.replica.ledger
+    found = witnesses.member_versions(s, trusted=True)
+    ledger = s.replica.ledger
     version = max(found.values(), default=Version())
     delay_ms = max((ByOperator().evidence_delay_ms(proofs.announcement_of(s, node)) for node in nodes), default=0)
     refusal = _why_not_ready(s) or _why_wrongly_named(s, nodes, alive, now) or _why_recovery_is_needless(s, nodes)
@@ -66,7 +67,8 @@ def build_recover_order(s: OperatorsScope, event: RecoveryAsked, now: Instant) -
     """Return why the request is refused, or '', and the message that carries it out."""
     found = preview_recovery(s, event.nodes, event.alive, now)
     early = f"the ring has just changed: try again in {-(-found.wait_ms // 1000)} s" if found.wait_ms else ""
-    wall_s, highest = min(event.wall_s, RECOVERY_MOST), s.changes.highest_version
+    wall_s = min(event.wall_s, RECOVERY_MOST)
+    highest = s.changes.highest_version
     file = wall_s if wall_s > highest else highest + FILE_STEP
     return found.refusal or early, Recover(s.group.ring, found.members, event.nodes, event.by, wall_s, file)
 
@@ -139,13 +141,13 @@ def _waiting_mirrors(s: OperatorsScope, nodes: Collection[NodeId]) -> list[tuple
         if row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
             continue
         for gone in set(row.hosts).intersection(nodes):
-            if row.peer_of(gone) in s.group.peers and not knowledge.is_copy_current(s, row, row.peer_of(gone)):
+            if row.peer_of(gone) in s.group.peers and not mirror_state.is_copy_current(s, row, row.peer_of(gone)):
                 found.append((row, gone))
     return found
 
 
 def _has_unconfirmed_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> bool:
-    state = knowledge.copy_state(s, row, node)
+    state = mirror_state.copy_state(s, row, node)
     return state.disk in WHOLE and not state.failing and not row.excludes_copy_on(node)
 
 
@@ -154,7 +156,7 @@ def _advice_for_waiting_mirror(s: OperatorsScope, row: Mirror, gone: NodeId) -> 
     survivor = row.peer_of(gone)
     copy = f"the copy of {row.name} on {presence.node_name(s, survivor)}"
     back = f"bring {presence.node_name(s, gone)} back"
-    report = knowledge.copy_report(s, row, survivor)
+    report = mirror_state.copy_report(s, row, survivor)
     if report is None or (report.state.serial and report.state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None):
         return f"{copy} is not attached yet: try again in a moment; if that lasts, run `corolistener check` there"
     if report.state.disk is Disk.INCONSISTENT:

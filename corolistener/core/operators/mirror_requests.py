@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import deciding, knowledge
+from corolistener.core.mirrors import mirror_state, row_changes
 from corolistener.core.model import arming, mirrors, upkeep
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, MirrorStage, Side
 from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
@@ -50,14 +50,14 @@ def decide_request(s: OperatorsScope, request: MirrorRequest) -> Rows:
     extras = []
     if (changed := _row_after_request(s, row, request)) != row:
         extras.append(mirrors.to_ledger_row(changed))
-    if (tended := upkeep_requests.upkeep_after_request(s, row, request)) != knowledge.upkeep_of(s, row):
+    if (tended := upkeep_requests.upkeep_after_request(s, row, request)) != mirror_state.upkeep_of(s, row):
         extras.append(upkeep.to_ledger_row(tended))
     return Rows(extras=tuple(extras))
 
 
 def _removal_wait_hint(s: OperatorsScope, row: Mirror) -> str:
     for node in row.hosts:
-        if node not in s.group.peers and not deciding.is_host_removed(s, node):
+        if node not in s.group.peers and not row_changes.is_host_removed(s, node):
             return f", which waits for {presence.node_name(s, node)}; bring that host back, remove it, or use another name"
     return ""
 
@@ -100,7 +100,7 @@ def _new_mirror_row(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     sides = (Side(request.node, first.address), Side(peer, second.address))
     row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node, sector=first.sector)
     row = replace(row, recovery=s.replica.version.recovery, source=request.source)
-    return replace(deciding.name_sole_copy(s, row, request.node), accepted=True) if is_alone else row
+    return replace(row_changes.name_sole_copy(s, row, request.node), accepted=True) if is_alone else row
 
 
 def _require_compatible_hosts(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
@@ -115,7 +115,7 @@ def _require_compatible_hosts(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]
 
 def _is_host_down(s: OperatorsScope, node: NodeId) -> bool:
     """Return whether a node of the nodelist is no member, or has lost its volume group."""
-    host = knowledge.mirror_capable_hosts(s).get(node)
+    host = mirror_state.mirror_capable_hosts(s).get(node)
     if host is not None:
         return bool(host.why)
     return s.nodelist_entry(node) is not None and node not in s.group.present
@@ -129,7 +129,7 @@ def _last_known_address(s: OperatorsScope, node: NodeId) -> str:
 
 
 def _find_only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
-    others = [each for each in knowledge.mirror_capable_hosts(s) if each != node]
+    others = [each for each in mirror_state.mirror_capable_hosts(s) if each != node]
     if degraded and not others:
         down = [entry.id for entry in s.in_force.nodes if _is_host_down(s, entry.id)]
         others = [each for each in down if any(each in row.hosts for row in s.mirrors.rows.values())] or down
@@ -144,7 +144,7 @@ def _find_only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
 def _require_host_with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
     """Return what a member offers, if it has room for `size` more bytes."""
     name = presence.node_name(s, node)
-    host = knowledge.mirror_capable_hosts(s).get(node)
+    host = mirror_state.mirror_capable_hosts(s).get(node)
     if host is None and node in s.group.present and not s.group.peers[node].hypervisor:
         hosts = "a mirror is made on a host of VMs, with its second copy on another"
         raise Refusal("refused", f"{name} runs no VMs, and holds no mirrors; {hosts}")
@@ -173,7 +173,7 @@ def _row_after_repeated_create(s: OperatorsScope, row: Mirror, request: MirrorRe
             "refused",
             f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written; choose another name",
         )
-    report = knowledge.copy_report(s, row, row.home)
+    report = mirror_state.copy_report(s, row, row.home)
     free = _is_removed_or_proven_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:
         raise Refusal(
@@ -185,7 +185,7 @@ def _row_after_repeated_create(s: OperatorsScope, row: Mirror, request: MirrorRe
     begins_alone = row.sole == request.node and row.accepted
     if request.degraded and row.stage is MirrorStage.CREATING and not begins_alone and _is_host_down(s, other):
         # both have only zeros
-        return replace(deciding.name_sole_copy(s, _with_blanking_order(row, other), request.node), accepted=True)
+        return replace(row_changes.name_sole_copy(s, _with_blanking_order(row, other), request.node), accepted=True)
     return row
 
 
@@ -193,12 +193,12 @@ def _has_same_content(s: OperatorsScope, row: Mirror, request: MirrorRequest) ->
     """For a finished mirror, the command may omit its image and its room for snapshots."""
     is_finished = row.stage is MirrorStage.READY
     same_source = request.source == row.source or (is_finished and not request.source)
-    same_room = request.snapshots == knowledge.upkeep_of(s, row).snapshots or (is_finished and not request.snapshots)
+    same_room = request.snapshots == mirror_state.upkeep_of(s, row).snapshots or (is_finished and not request.snapshots)
     return same_source and same_room
 
 
 def _is_removed_or_proven_off(s: OperatorsScope, node: NodeId) -> bool:
-    return deciding.is_host_removed(s, node) or s.replica.ledger.proof_about(node) is not None
+    return row_changes.is_host_removed(s, node) or s.replica.ledger.proof_about(node) is not None
 
 
 def _fence_confirm_hint(s: OperatorsScope, node: NodeId) -> str:
@@ -222,13 +222,13 @@ def _row_after_grow(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
         raise Refusal("refused", f"{row.name} has {row.size >> 20} MiB, and a mirror cannot shrink")
     if size == row.size:
         return row
-    current = [node for node in row.hosts if knowledge.is_copy_current(s, row, node)]
+    current = [node for node in row.hosts if mirror_state.is_copy_current(s, row, node)]
     if not current:
         raise Refusal("refused", f"{row.name} can grow only while a copy is current; `corolistener status` shows the way on")
     if len(current) == 1:
         _require_owner(s, row, current[0])
     for node in row.hosts:
-        volume_size = knowledge.copy_state(s, row, node).volume_size
+        volume_size = mirror_state.copy_state(s, row, node).volume_size
         has_kept_up = volume_size >= row.size and not _is_host_down(s, node)
         if node in current or has_kept_up:
             _require_host_with_room(s, node, size - volume_size)
@@ -238,10 +238,10 @@ def _row_after_grow(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
 def _require_owner(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """Raise Refusal unless only this host may be primary. A device grows alone only on its primary, and while no guest works
     through the link."""
-    if knowledge.hosts_allowed_primary(s, row) == (node,):
+    if mirror_state.hosts_allowed_primary(s, row) == (node,):
         return
     name = presence.node_name(s, node)
-    user = knowledge.vm_using_mirror(s, row)
+    user = mirror_state.vm_using_mirror(s, row)
     if user is None:
         remedy = f"run `corolistener mirror create {row.name} {row.size >> 20}M` on {name}, which writes nothing"
     elif user.on:
@@ -255,7 +255,7 @@ def _row_after_remove(s: OperatorsScope, row: Mirror) -> Mirror:
     """An unfinished mirror has never had a link, so no VM has used it."""
     if row.stage is not MirrorStage.READY:
         return replace(row, stage=MirrorStage.REMOVING)
-    if why := deciding.why_not_removable(s, row):
+    if why := row_changes.why_not_removable(s, row):
         raise Refusal("refused", f"{row.name} is not removed: {why}")
     return replace(row, stage=MirrorStage.CLOSING, why="")
 
@@ -263,10 +263,10 @@ def _row_after_remove(s: OperatorsScope, row: Mirror) -> Mirror:
 def _row_after_repair(s: OperatorsScope, row: Mirror) -> Mirror:
     """A failed copy is written anew from a good one. Without a good one, it is only attached again."""
     for side in row.sides:
-        if knowledge.copy_state(s, row, side.node).disk is not Disk.DISKLESS:
+        if mirror_state.copy_state(s, row, side.node).disk is not Disk.DISKLESS:
             continue
         replaceable = (
-            row.excludes_copy_on(side.node) and not row.kept and knowledge.is_copy_current(s, row, row.peer_of(side.node))
+            row.excludes_copy_on(side.node) and not row.kept and mirror_state.is_copy_current(s, row, row.peer_of(side.node))
         )
         if replaceable:
             row = _with_blanking_order(row, side.node)
@@ -285,24 +285,24 @@ def _discard_copy(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
     if node not in row.hosts:
         raise Refusal("refused", f"{name} has no copy of {row.name}")
     other = row.peer_of(node)
-    staying = knowledge.last_resort_copy(s, row, other) or knowledge.copy_state(s, row, other)
+    staying = mirror_state.last_resort_copy(s, row, other) or mirror_state.copy_state(s, row, other)
     if staying.disk not in WHOLE or staying.failing:
         raise Refusal(
             "refused", f"{presence.node_name(s, other)} has no usable copy of {row.name} now, so nothing would be left"
         )
-    if knowledge.is_catching_up(s, row) and row.excludes_copy_on(node):
+    if mirror_state.is_catching_up(s, row) and row.excludes_copy_on(node):
         return row
     if staying.peer_good:
         raise Refusal("refused", f"the copies of {row.name} are connected, and that on {name} is current")
     _refuse_if_used(s, row, node)
-    row = deciding.without_blanking_order(row, other, staying.serial)
-    return replace(deciding.name_sole_copy(s, _with_blanking_order(row, node), other, accepted=True), kept=NO_NODE)
+    row = row_changes.without_blanking_order(row, other, staying.serial)
+    return replace(row_changes.name_sole_copy(s, _with_blanking_order(row, node), other, accepted=True), kept=NO_NODE)
 
 
 def _refuse_if_used(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
     """A guest must not find older data on its disk. A guest that works through the peer's disk would not."""
     name = presence.node_name(s, node)
-    report = knowledge.copy_report(s, row, node)
+    report = mirror_state.copy_report(s, row, node)
     if report is None and not _is_removed_or_proven_off(s, node):
         raise Refusal("refused", f"{name} may still write to {row.name}: wait for it{_fence_confirm_hint(s, node)}")
     if report is not None and report.used and not (report.state.writable and report.state.peer_good):

@@ -6,14 +6,14 @@ from corolistener.core.model import needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Placed, Rows
-from corolistener.core.operators import ways
+from corolistener.core.operators import remedies
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import BalanceRequest
-from corolistener.core.recovery import calm, homes, migration, voluntary
+from corolistener.core.recovery import hold_off, home_marks, migration, voluntary
 from corolistener.core.recovery.agenda import Agenda, agenda_of
 from corolistener.ids import NodeId, VmName
 
@@ -26,7 +26,8 @@ def begin_requested_move(
     `live` is about the named VM. The others always migrate live, because the operator has not asked for their restart.
     `by_user`: a user has begun this migration, and may have begun those of the others too.
     """
-    name, others = row.vm.name, inputs.together_vms_on_same_node(s, row)
+    name = row.vm.name
+    others = inputs.together_vms_on_same_node(s, row)
     taken = [each for each in others if not (by_user and _is_already_heading_to(s, each, to))]
     _require_movable(s, name, taken)
     if to:
@@ -37,19 +38,19 @@ def begin_requested_move(
         stopped = () if live else inputs.vms_with_instance(s, [row])
         if why := inputs.why_vms_do_not_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
-            raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}; {ways.ANOTHER_NODE}")
+            raise Refusal("no-room", f"{what} does not fit on {presence.node_name(s, to)}: {why}; {remedies.ANOTHER_NODE}")
         admission.check_move(row, to, others)
     else:
         planned = migration.choose_other_node(s, row, live, others)
         if planned.owed:
             why = inputs.format_refusals(planned.owed[0].refusals)
-            raise Refusal("no-room", f"no other node takes {name}: {why}; {ways.advice_without_target(s, row.node)}")
+            raise Refusal("no-room", f"no other node takes {name}: {why}; {remedies.advice_without_target(s, row.node)}")
         if others:  # they may be linked only by a VM on another node, and then be planned separately
             return begin_requested_move(s, row, planned.placements[0].node, live, admission)
         admission.check_move(row, planned.placements[0].node)
         to = choices.log_chosen_node(s.out, planned.placements[0], "ordered")
     return tuple(
-        homes.with_operator_hold(s, migration.begin_move(s, each, to, live or each is not row)) for each in (row, *taken)
+        home_marks.with_operator_hold(s, migration.begin_move(s, each, to, live or each is not row)) for each in (row, *taken)
     )
 
 
@@ -109,7 +110,7 @@ def decide_balance(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:
         return Rows(extras=(agenda._replace(moves=agenda.moves[: agenda.begun]).to_row(),))
     if agenda.by:
         raise Refusal("busy", f"a balance by {agenda.by} is in progress; `corolistener balance --cancel` ends it")
-    if why := calm.why_not_calm(s) or ("an automatic move is in progress" if agenda.begun else ""):
+    if why := hold_off.why_not_calm(s) or ("an automatic move is in progress" if agenda.begun else ""):
         raise Refusal("busy", f"nothing is balanced now: {why}; repeat the command when that is over")
     moves = voluntary.plan_for_operator(s, request.most).moves
     if not moves:

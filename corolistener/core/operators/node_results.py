@@ -5,9 +5,10 @@ from typing import assert_never
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model.rows import Placed
-from corolistener.core.operators.following import (
+from corolistener.core.operators.pending import Followed
+from corolistener.core.operators.request_progress import (
     NAMED_MOST,
     UNSTORED,
     Done,
@@ -17,7 +18,6 @@ from corolistener.core.operators.following import (
     why_change_is_missing,
     why_move_hangs,
 )
-from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.requests import (
@@ -34,7 +34,8 @@ from corolistener.ids import Instant, NodeId, VmName
 
 def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
     """A balance has ended when its agenda is gone. It is done if each VM is where the agenda wanted it."""
-    agenda, rows = agenda_of(s.replica.ledger), s.replica.ledger.placements
+    agenda = agenda_of(s.replica.ledger)
+    rows = s.replica.ledger.placements
     if not is_change_settled(s, each):
         return None
     if agenda.by:
@@ -44,7 +45,7 @@ def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -
         return Done(each.where)
     missed = sorted(name for name, to in each.targets.items() if name in rows and rows[name].node != to)
     if missed:
-        names = ", ".join(missed[:NAMED_MOST]) + ", ..." * (len(missed) > NAMED_MOST)
+        names = ", ".join(missed[:NAMED_MOST]) + (", ..." if len(missed) > NAMED_MOST else "")
         return f"{len(missed)} of {len(each.targets)} VMs did not move ({names}); the master's log says why, as vm-not-moved"
     return Done(each.where) if each.targets else UNSTORED
 
@@ -54,7 +55,8 @@ def balance_result(s: OperatorsScope, each: Followed, request: BalanceRequest) -
 
 def maintenance_result(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
     """A maintenance is done when the ledger has it, and a drain when the VMs have left too."""
-    node, name = request.node, presence.node_name(s, request.node)
+    node = request.node
+    name = presence.node_name(s, request.node)
     found = s.replica.ledger.maintenance.get(node)
     if not is_change_settled(s, each):
         return None
@@ -95,10 +97,10 @@ def _track_drain_result(s: OperatorsScope, each: Followed, node: NodeId) -> Resu
     for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
         track_moves_and_failures(s, each, ledger.placements[name], node)
     left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
-    if dependence.resyncs_awaited_by_drain(s, node):
+    if dependencies.resyncs_awaited_by_drain(s, node):
         return None
     if not left:
-        danger = dependence.why_host_must_stay_on(s, node)
+        danger = dependencies.why_host_must_stay_on(s, node)
         return f"no VM runs on {presence.node_name(s, node)}, but {danger}" if danger else Done(node)
     if any(row.to and not row.frozen and not why_move_hangs(s, row) for row in left):
         return None

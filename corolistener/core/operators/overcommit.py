@@ -31,7 +31,9 @@ class Admission:
     """The last check of one request. Its methods raise Refusal. `warning`: the objection, if there was one."""
 
     def __init__(self, s: OperatorsScope, message: RequestForwarded, judge: Judge) -> None:
-        self._s, self._message, self._judge = s, message, judge
+        self._s = s
+        self._message = message
+        self._judge = judge
         self.warning = ""
 
     def check_start(self, before: Placed, row: Placed) -> None:

@@ -16,7 +16,8 @@ class Refusal(Exception):
     """Raised only within this room to refuse an operator request. `code` is stable between versions; the text may change."""
 
     def __init__(self, code: str, why: str) -> None:
-        self.code, self.why = code, why
+        self.code = code
+        self.why = why
         super().__init__(why)
 
 
@@ -120,11 +121,6 @@ class PendingRequests:
     queued_at: dict[tuple[NodeId, int], Instant] = field(default_factory=dict)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)
-
-    @property
-    def watching(self) -> bool:
-        """True if an answer of this node depends on each change of the ledger and of the reports."""
-        return bool(self.followed or self.unconfirmed)
 
     def discard_queue(self) -> None:
         self.queue.clear()

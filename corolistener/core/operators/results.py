@@ -10,17 +10,18 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_vm_be_on
+from corolistener.core.hold.hold_status import may_vm_be_on
 from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed, is_same_term
 from corolistener.core.model.wish import Goal
-from corolistener.core.operators import node_results, ways
-from corolistener.core.operators.following import (
+from corolistener.core.operators import node_results, remedies
+from corolistener.core.operators.pending import Followed
+from corolistener.core.operators.request_progress import (
     NAMED_MOST,
     UNSTORED,
     Done,
@@ -30,7 +31,6 @@ from corolistener.core.operators.following import (
     why_change_is_missing,
     why_move_hangs,
 )
-from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import holds, inputs, storage
 from corolistener.core.protocol import commands
@@ -85,7 +85,7 @@ def answer_finished_requests(s: OperatorsScope, now: Instant) -> Iterable[Instan
         result = _track_result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.emit(_build_answer(number, followed.pop(number), result))
-    return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.reports_settle_at(s))]
+    return [at for each in followed.values() for at in (each.until, each.stale_until, dependencies.reports_settle_at(s))]
 
 
 def answer_all_as_pending(s: OperatorsScope) -> None:
@@ -142,7 +142,7 @@ def _vm_request_result(
     if not is_change_settled(s, each):
         return None
     if row.frozen:
-        return ways.describe_frozen_vm(s, row)
+        return remedies.describe_frozen_vm(s, row)
     if isinstance(request, CancelRequest):
         return _cancel_stop_result(s, each, row) if request.stop else _cancel_migration_result(s, each, row)
     if isinstance(request, MoveRequest):
@@ -331,7 +331,8 @@ def _cancel_migration_result(s: OperatorsScope, each: Followed, row: Placed) -> 
 
 def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
     """Return why a VM is not going to run, or None. The planner is asked what the master asks it (core/recovery)."""
-    name, where = row.vm.name, presence.node_name(s, row.node)
+    name = row.vm.name
+    where = presence.node_name(s, row.node)
     if not row.on:
         return f"{name} was shut down meanwhile"
     if wishes.goal_of(s, row) is Goal.STOP:
@@ -343,7 +344,7 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
         if not owed:
             return None
         why = f"{name} does not run: {where} is lost, and no node can take it: {inputs.format_refusals(owed[0].refusals)}"
-        advice = ways.advice_to_end_maintenance(s, row.node)
+        advice = remedies.advice_to_end_maintenance(s, row.node)
         return f"{why}; {advice}" if advice else why
     if needs.ties_of(row.vm, needs.LAST_DISKS) and member_reports.instance_report(s, name, row.node) is None:
         return f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, is_up=True)}"
@@ -352,7 +353,8 @@ def _why_vm_will_not_run(s: OperatorsScope, row: Placed) -> str | None:
 
 def _why_given_up_everywhere(s: OperatorsScope, row: Placed) -> str | None:
     """Return the reason if the VM's node has given up, and no untried node can take the VM."""
-    peer, where = s.group.peers.get(row.node), presence.node_name(s, row.node)
+    peer = s.group.peers.get(row.node)
+    where = presence.node_name(s, row.node)
     for trouble in peer.inventory.troubles if peer is not None else ():
         if trouble.name != row.vm.name or row.generation not in (trouble.given_up, trouble.elsewhere):
             continue

@@ -6,13 +6,13 @@ from corolistener.core.fencing.holds import has_undefined_disks
 from corolistener.core.fencing.node_states import NodeState, node_state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import needs
 from corolistener.core.model.migration import outside
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Goal
-from corolistener.core.operators import ways
+from corolistener.core.operators import remedies
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -23,7 +23,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
     StartRequest,
 )
-from corolistener.core.recovery import adoption, homes
+from corolistener.core.recovery import adoption, home_marks
 from corolistener.ids import NodeId, VmName
 
 
@@ -34,13 +34,13 @@ def decide_start(s: OperatorsScope, before: Placed, request: StartRequest, admis
     admission.warning = (
         _ineffective_force_warning(s, before, request) or _blank_state_warning(s, before, request) or admission.warning
     )
-    if request.force and (mirror := dependence.find_unserved_mirror(s, row.vm)):
+    if request.force and (mirror := dependencies.find_unserved_mirror(s, row.vm)):
         admission.add_warning(
             f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps"
         )
     _log_new_placement(s, before, row)
     if row.node != before.node:
-        return homes.with_operator_hold(s, wishes.without_wish(row))
+        return home_marks.with_operator_hold(s, wishes.without_wish(row))
     return wishes.with_wish(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.without_wish(row)
 
 
@@ -51,7 +51,7 @@ def decide_return_to_cluster(s: OperatorsScope, before: Placed, to: NodeId, admi
     row = _row_after_start(s, replace(before, vm=needs.for_live_migration(before.vm)), to)
     admission.check_start(before, row)
     s.out.log(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
-    return homes.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
+    return home_marks.with_operator_hold(s, replace(row, vm=outside.with_mark(before.vm, outside.Mark.LEFT), on=False))
 
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
@@ -89,7 +89,9 @@ def _blank_state_warning(s: OperatorsScope, row: Placed, request: StartRequest) 
 
 def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
-    name, where, here = row.vm.name, presence.node_name(s, row.node), presence.is_present(s, row.node)
+    name = row.vm.name
+    where = presence.node_name(s, row.node)
+    here = presence.is_present(s, row.node)
     if here and member_reports.instance_report(s, name, row.node) is not None:
         return row
     away = request.node not in (NodeId(0), row.node)
@@ -98,10 +100,16 @@ def _require_data_or_force(s: OperatorsScope, row: Placed, request: StartRequest
     if request.force:
         return _row_for_forced_start(s, row, request)
     if here and name in s.group.peers[row.node].inventory.saved:
-        use, discard = commands.virsh_command("start", name), commands.virsh_command("managedsave-remove", name)
+        use = commands.virsh_command("start", name)
+        discard = commands.virsh_command("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
-    code = "saved" if needs.ties_of(row.vm, needs.SAVED) else "disks" if needs.ties_of(row.vm, needs.LAST_DISKS) else ""
+    if needs.ties_of(row.vm, needs.SAVED):
+        code = "saved"
+    elif needs.ties_of(row.vm, needs.LAST_DISKS):
+        code = "disks"
+    else:
+        code = ""
     if code or _would_lack_data(s, row, away):
         raise Refusal(code or "no-room", f"{name} is not started: {holds.advice_for_tied_vm(row.vm, where, here)}")
     return row
@@ -123,7 +131,8 @@ def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
 
 
 def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
-    name, instance = row.vm.name, member_reports.instance_report(s, row.vm.name, row.node)
+    name = row.vm.name
+    instance = member_reports.instance_report(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
     if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
         return replace(row, tried=())  # the node would destroy an instance of an older generation
@@ -138,7 +147,7 @@ def _row_after_start(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if instance is not None or not member_reports.has_released_vm(s, row, node=row.node):
         raise _refusal_of_running_vm(s, row, node)
     if why := inputs.why_vm_does_not_fit(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     return replace(anew, node=node)
 
 
@@ -146,7 +155,7 @@ def _refusal_of_running_vm(s: OperatorsScope, row: Placed, node: NodeId) -> Refu
     """Return why a VM that has an instance is not started on another node. A move is advised only if the VM fits there."""
     where = f"{row.vm.name} is on {presence.node_name(s, row.node)}"
     if why := inputs.why_vm_does_not_fit(s, needs.for_live_migration(row.vm), node):
-        return Refusal("runs", f"{where}, and does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        return Refusal("runs", f"{where}, and does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     migrate = commands.vm_command(f"migrate --to {presence.command_argument(s, node)}", row.vm.name)
     return Refusal("runs", f"{where}: `{migrate}` or `relocate` moves it")
 
@@ -162,7 +171,8 @@ def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
 
 def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
     """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
-    name, lost = anew.vm.name, presence.node_name(s, anew.node)
+    name = anew.vm.name
+    lost = presence.node_name(s, anew.node)
     if node in (NodeId(0), anew.node):
         if anew.frozen:
             mend = f"`{commands.vm_command('start --on NODE', name)}` starts it"
@@ -177,7 +187,7 @@ def _row_started_off_lost_node(s: OperatorsScope, anew: Placed, node: NodeId) ->
         if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
             raise Refusal("runs", f"{name} is on {presence.node_name(s, other)} as well: destroy that instance first")
     if why := inputs.why_vm_does_not_fit(s, anew.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {ways.ANOTHER_NODE}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.node_name(s, node)}: {why}; {remedies.ANOTHER_NODE}")
     return replace(anew, node=node, frozen="")
 
 

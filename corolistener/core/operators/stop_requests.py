@@ -15,7 +15,7 @@ The last command wins, also if a daemon restarts or the host dies (safety rule 5
 from dataclasses import replace
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_vm_be_on
+from corolistener.core.hold.hold_status import may_vm_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import need_texts, needs

@@ -1,16 +1,17 @@
-"""The master's answer to a request about one VM."""
+"""The rule of each request about one VM: the master's answer, and how the ledger shows it."""
 
 from typing import assert_never
 
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed, Rows
+from corolistener.core.model.wish import Goal
 from corolistener.core.operators import move_requests, start_requests, stop_requests, vm_guards
 from corolistener.core.operators.overcommit import Admission
-from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.pending import Refusal, Unconfirmed
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import closed, storage
+from corolistener.core.placement import eligibility, storage
 from corolistener.core.protocol import commands, unmanaged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
@@ -115,7 +116,7 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
     instance = member_reports.instance_report(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise start_requests.unmanaged_vm_refusal(s, name, row.node, instance)
-    if live and not storage.hangs_for_vm(s, row) and (silent := closed.describe_silent_libvirt(s, row.node)):
+    if live and not storage.hangs_for_vm(s, row) and (silent := eligibility.describe_silent_libvirt(s, row.node)):
         raise Refusal("immovable", f"{name} cannot be migrated: {silent}")  # a relocation needs that libvirt too
     if live and (why := voluntary.why_not_migratable(s, row, ordered=True)):
         mend = commands.vm_command("relocate", name)
@@ -134,3 +135,47 @@ def _decide_cancel_migration(s: OperatorsScope, row: Placed, by: str) -> Placed:
     if not s.config.vms.migration.watched:
         raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
     return moves.with_cancellation(voluntary.row_after_cancel(s, row), by)
+
+
+# -- the change in the ledger, as the requesting node sees it (core/operators/grants)
+
+
+def must_await_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
+    match request:
+        case StartRequest() | StopRequest() | RestartRequest() | ForgetRequest():
+            return True
+        case PolicyRequest(name, policy):
+            return policy.managed is False and member_reports.instance_report(s, name, row.node) is not None
+        case MoveRequest():
+            return wishes.wish_of(s, row) is not None
+        case CancelRequest():
+            return False
+        case _:
+            assert_never(request)
+
+
+def is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
+    row = s.replica.ledger.placements.get(each.request.name)
+    if row is None or each.before is None:
+        return isinstance(each.request, ForgetRequest | PolicyRequest)
+    anew = row.generation != each.before.generation
+    match each.request:
+        case StartRequest():
+            return row.on and not wishes.wants_instance_ended(s, row)
+        case StopRequest(force=force):
+            return not row.on or _has_wish(s, row, Goal.STOP, force)
+        case RestartRequest(force=force):
+            return anew or _has_wish(s, row, Goal.RESTART, force)
+        case MoveRequest():
+            return anew or bool(row.to)
+        case ForgetRequest():
+            return each.applied and row != each.before  # a user has started the VM, and it was adopted again
+        case PolicyRequest() | CancelRequest():
+            return False
+        case _:
+            assert_never(each.request)
+
+
+def _has_wish(s: OperatorsScope, row: Placed, goal: Goal, force: bool) -> bool:
+    wish = wishes.wish_of(s, row)
+    return wish is not None and wish.goal is goal and wish.force == force

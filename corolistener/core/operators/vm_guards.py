@@ -10,21 +10,23 @@ where the request is carried out.
 |                         | or for a failover       | or for a proof       |                    |                   |
 | is proven off           | yes, on another node    | yes                  | refused            | yes               |
 
+A request that the table lacks is refused unless the node is a member, and the VM neither moves nor is frozen.
+
 A command that waits stays in force after its timeout, until another replaces it. A VM whose stop waits does not fail over.
 """
 
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import may_vm_be_on
+from corolistener.core.hold.hold_status import may_vm_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import NO_NODE, Placed
-from corolistener.core.operators import ways
+from corolistener.core.operators import remedies
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import closed, holds
+from corolistener.core.placement import eligibility, holds
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import (
     CancelRequest,
@@ -44,7 +46,7 @@ def find_refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal 
     if isinstance(request, CancelRequest):
         return None
     if row.frozen and not _is_allowed_while_frozen(s, request, row):
-        return Refusal("frozen", ways.describe_frozen_vm(s, row))
+        return Refusal("frozen", remedies.describe_frozen_vm(s, row))
     if row.to and not _concerns_present_move(request, row):
         way = f"from {presence.node_name(s, row.node)} to {presence.node_name(s, row.to)}"
         if absent := [node for node in row.holders if not presence.is_present(s, node)]:
@@ -94,10 +96,8 @@ def _is_allowed_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed)
             return row.node in s.group.present and not _has_second_instance(s, row)  # it would stop only the original
         case PolicyRequest():
             return row.node in s.group.present
-        case RestartRequest() | MoveRequest():
-            return False
         case _:
-            assert_never(request)
+            return False
 
 
 def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
@@ -131,7 +131,7 @@ def _refusal_by_node_state(s: OperatorsScope, request: VmRequest, row: Placed) -
 
 def _refusal_on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     if isinstance(request, ForgetRequest) and row.on and not member_reports.is_inventory_complete(s, row.node):
-        why = closed.describe_silent_libvirt(s, row.node) or "that node has not reported its VMs"
+        why = eligibility.describe_silent_libvirt(s, row.node) or "that node has not reported its VMs"
         return Refusal("runs", f"{where}, and may still run there: {why}")
     return None
 
@@ -151,7 +151,5 @@ def _refusal_on_absent_node(s: OperatorsScope, request: VmRequest, row: Placed, 
             return None
         case MoveRequest() | RestartRequest():
             return Refusal("node-lost", why) if may_vm_be_on(s, row) else None
-        case PolicyRequest():
-            return Refusal("node-lost", why)
         case _:
-            assert_never(request)
+            return Refusal("node-lost", why)

@@ -22,7 +22,7 @@ from corolistener.core.operators import (
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import closed
+from corolistener.core.placement import eligibility
 from corolistener.core.protocol.actions import EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
@@ -143,7 +143,7 @@ def on_policy_edit_finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome,
         return False
     if outcome.result is Result.DONE:
         s.out.emit(Multicast(Granted(*found, s.me)))
-    elif silent := closed.describe_silent_libvirt(s, s.me):
+    elif silent := eligibility.describe_silent_libvirt(s, s.me):
         s.out.emit(Multicast(Refused(*found, "failed", silent)))
     else:
         why = outcome.why or outcome.result.value

@@ -94,7 +94,8 @@ class Account:
         if (known := self._refused.get(shape)) is not None:
             return None, known
         skipped, passed = (0, None) if unit.ranks else self._passed.get(unit.wants, (0, None))
-        met, checks = Counter(passed), self._checks_for_unit(unit)
+        met = Counter(passed)
+        checks = self._checks_for_unit(unit)
         for room in self.ranked_rooms(unit) if unit.ranks else islice(order, skipped, None):
             obstacle = _first_obstacle(checks, unit.memory_kib, room)
             if obstacle is None:

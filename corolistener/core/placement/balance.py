@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from corolistener.core.model import preferences
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import mending, scoring
+from corolistener.core.placement import rule_repair, scoring
 from corolistener.core.placement.board import FAILBACK, HOME, MEMORY, ROOM, Board, GroupMove, Resident
 from corolistener.ids import NodeId
 
@@ -49,7 +49,8 @@ def plan_moves(nodes: Iterable[Capacity], residents: Iterable[Resident], goals: 
 
 def plan_move_chains(nodes: Iterable[Capacity], residents: Iterable[Resident], goals: Goals) -> Iterator[Chain]:
     """Yield all moves. The later ones are planned only when the caller asks for them."""
-    board, told = Board(nodes, residents), 0
+    board = Board(nodes, residents)
+    told = 0
     for _ in _make_moves_for_goals(board, goals):
         for at in range(told, len(board.moves)):
             if board.moves[at].cause != ROOM:
@@ -60,7 +61,7 @@ def plan_move_chains(nodes: Iterable[Capacity], residents: Iterable[Resident], g
 def _make_moves_for_goals(board: Board, goals: Goals) -> Iterator[None]:
     """Make moves on the board, and yield whenever there are new ones."""
     if goals.rules:
-        mending.mend_broken_rules(board, goals.work)
+        rule_repair.mend_broken_rules(board, goals.work)
         yield
     yield from _move_to_wanted_nodes(board, board.work + goals.work + 5 * len(board.where))
     if goals.threshold_percent is not None:
@@ -133,7 +134,8 @@ def _even_out_memory(board: Board, threshold: float, work: int) -> Iterator[None
         return 1 - board.account.free_kib(node) / board.usable[node]
 
     loads = {node: used_memory_share(node) for node, usable in board.usable.items() if usable > 0}
-    moved, stuck = set(map(board.part_of, board.moves)), set[NodeId]()
+    moved = set(map(board.part_of, board.moves))
+    stuck = set[NodeId]()
     order = sorted(loads, key=loads.__getitem__)
     while board.work < work and (source := next((node for node in reversed(order) if node not in stuck), None)) is not None:
         gaps = {node: gap for node in order[:EMPTIEST] if (gap := loads[source] - loads[node]) > threshold}

@@ -16,11 +16,16 @@ from corolistener.core.placement.account import Account, Unit
 from corolistener.core.placement.obstacles import PERMANENT, Obstacle
 from corolistener.ids import NodeId, VmName
 
-RULE, ROOM, HOME, FAILBACK, MEMORY = "rule", "make-room", "home", "failback", "memory"
+RULE = "rule"
+ROOM = "make-room"
+HOME = "home"
+FAILBACK = "failback"
+MEMORY = "memory"
 """The causes of a move."""
 CHECKED = frozenset(Obstacle) - {Obstacle.TOGETHER}
 """A part moves as a whole, so `together` needs no check."""
-EVICTIONS_MOST, VICTIMS_MOST = 3, 8
+EVICTIONS_MOST = 3
+VICTIMS_MOST = 8
 """How many parts may leave a node to make room for one part, and how many are considered for each of these moves."""
 
 
@@ -69,7 +74,8 @@ class Board:
         self.parts = [[known[vm.name] for vm in part] for part in parts]
         self.moves: list[GroupMove] = []
         self.work = self.broken = 0
-        self._known, self._units = known, dict[tuple[VmName, ...], Unit]()
+        self._known = known
+        self._units = dict[tuple[VmName, ...], Unit]()
         self._part = {vm.name: at for at, part in enumerate(parts) for vm in part}
         self._on = defaultdict[NodeId, set[VmName]](set)
         self._rivals = Counter[tuple[str, NodeId]]()
@@ -91,7 +97,8 @@ class Board:
     def parts_on(self, node: NodeId) -> list[int]:
         """Return the parts that are on this node as a whole, and may move."""
         self.work += len(self._on[node])
-        found, here = sorted({self._part[name] for name in self._on[node]}), self._on[node]
+        found = sorted({self._part[name] for name in self._on[node]})
+        here = self._on[node]
         return [part for part in found if all(each.vm.name in here and not each.fixed for each in self.parts[part])]
 
     def memory_kib(self, part: int) -> int:
@@ -192,7 +199,8 @@ class Board:
         part = self._part[places[0][0]]
         self.broken -= len(self.vm_counts_by_node(part))
         for name, to in places:
-            vm, source = self._known[name].vm, self.where[name]
+            vm = self._known[name].vm
+            source = self.where[name]
             self.account.move_vm(vm, source, to)
             self._count_vm_on_node(vm, source, -1)
             self._count_vm_on_node(vm, to, 1)
@@ -207,4 +215,5 @@ class Board:
         for group in vm.apart:
             before = self._rivals[group, node]
             self._rivals[group, node] += more
-            self.broken += more * (max(before, before + more) > 1)
+            if max(before, before + more) > 1:
+                self.broken += more

@@ -23,10 +23,13 @@ def has_placement_rule(vm: Vm) -> bool:
 
 def find_breaches(there: Iterable[tuple[Vm, NodeId]]) -> dict[VmName, list[Breach]]:
     """Return the VMs that break a rule. Of a split `together` group, the VMs on the node with most of it break none."""
-    vms, where, found = dict[VmName, Vm](), dict[VmName, NodeId](), defaultdict[VmName, list[Breach]](list)
+    vms = dict[VmName, Vm]()
+    where = dict[VmName, NodeId]()
+    found = defaultdict[VmName, list[Breach]](list)
     rivals = defaultdict[tuple[str, NodeId], list[VmName]](list)
     for vm, node in sorted((each for each in there if has_placement_rule(each[0])), key=lambda each: each[0].name):
-        vms[vm.name], where[vm.name] = vm, node
+        vms[vm.name] = vm
+        where[vm.name] = node
         if vm.nodes is not None and node not in vm.nodes:
             found[vm.name].append(Breach("nodes"))
         for group in sorted(vm.apart):

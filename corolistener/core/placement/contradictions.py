@@ -24,10 +24,8 @@ def why_policy_is_impossible(s: LedgerScope, request: PolicyRequest, also: Colle
     vms = {name: row.vm for name, row in rows.items() if row.on or name == request.name or name in also}
     before = vms.setdefault(request.name, Vm(request.name, 0))
     after = _with_new_policy(before, request)
-    nodes, names = (
-        [entry.id for entry in s.in_force.nodes],
-        {entry.id: presence.node_name(s, entry.id) for entry in s.in_force.nodes},
-    )
+    nodes = [entry.id for entry in s.in_force.nodes]
+    names = {entry.id: presence.node_name(s, entry.id) for entry in s.in_force.nodes}
     changed = {name: _with_new_policy(vms[name], request) for name in (request.name, *also) if name in vms}
     if all(vm == vms[name] for name, vm in changed.items()):
         return ""

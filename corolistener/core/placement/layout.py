@@ -40,7 +40,8 @@ class Layout:
 
     def after_relocating(self, vms: Iterable[Vm], lost: Set[NodeId] = frozenset()) -> tuple["Layout", Plan]:
         """Return the layout after the planner has placed these VMs while the nodes in `lost` are gone, and the plan."""
-        going, away = {vm.name: vm for vm in vms}, self.leaving | lost
+        going = {vm.name: vm for vm in vms}
+        away = self.leaving | lost
         staying = [
             Placement(replace(vm, together=frozenset()) if vm.together and node in away else vm, node)
             for vm, node in self.vms

@@ -28,7 +28,9 @@ from corolistener.ids import NodeId
 Nodes = tuple[NodeId, ...]
 Stage = tuple[Nodes, Nodes]
 """The nodes that are lost next, and the lost nodes whose VMs the master places then."""
-WORK_PER_VM, WORK_PER_MOVE, WORK_PER_NODE = 3, 25, 10
+WORK_PER_VM = 3
+WORK_PER_MOVE = 25
+WORK_PER_NODE = 10
 """The work of one plan for each VM of the cluster, for each VM to place, and for each node."""
 SETUP_PER_VM = 40
 """The work that `Layout.pinned_vms` and `Reserve` need for each VM."""
@@ -68,7 +70,8 @@ def count_survivable_losses(layout: Layout, pinned: Pinned, most: int, work: int
     """Return the largest number of losses, up to `most`, for which `search_worst_case` finds that the VMs fit."""
     if not most or layout.vms_already_down(pinned):
         return 0
-    nodes, losses = _nodes_heaviest_first(layout), Reserve(layout, pinned).count_covered_losses(most, work)
+    nodes = _nodes_heaviest_first(layout)
+    losses = Reserve(layout, pinned).count_covered_losses(most, work)
     while losses < most and _can_try_all_cases(layout, losses + 1, work):
         if any(case.owed for case in _all_cases(layout, pinned, (), nodes, (), losses + 1)):
             break
@@ -130,7 +133,8 @@ def _all_cases(
 ) -> Iterator[LossCase]:
     """Yield every case that continues the stages `before` with at most `losses` further losses."""
     for lost in _subsets_of_sizes(alive, range(losses, -1, -1)):
-        rest, gone = _without_nodes(alive, lost), (*unproven, *lost)
+        rest = _without_nodes(alive, lost)
+        gone = (*unproven, *lost)
         for proven in _subsets_of_sizes(gone, range(len(gone), 0, -1)):
             after, case = _play_last_stage(layout, pinned, (*before, (lost, proven)))
             yield case

@@ -88,7 +88,8 @@ def format_refusal_tuples(refusals: Iterable[tuple[str, str, int]]) -> str:
     for code, subject, nodes in refusals:
         if code == Obstacle.NEED.value:
             subject = describe_need(subject)
-        counted = f" ({nodes} node{'s' * (nodes > 1)})" if nodes else ""
+        noun = "nodes" if nodes > 1 else "node"
+        counted = f" ({nodes} {noun})" if nodes else ""
         found.append(f"{WORDS.get(code, code)}{f' {subject}' if subject else ''}{counted}")
     return ", ".join(found) or "no node takes VMs now"
 

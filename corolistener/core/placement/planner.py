@@ -77,7 +77,8 @@ def plan_placements(nodes: Iterable[Capacity], running: Iterable[Placement], los
     Raises ValueError if a VM is in `lost` twice, or in both `lost` and `running`, because the VM could then start twice. Also
     raises ValueError if a node is listed twice.
     """
-    nodes, lost = tuple(nodes), tuple(lost)
+    nodes = tuple(nodes)
+    lost = tuple(lost)
     vms = {vm.name: vm for vm in lost}
     if len(vms) < len(lost):
         raise ValueError("a lost VM is listed twice")
@@ -140,14 +141,17 @@ def split_by_affinity(vms: dict[VmName, Vm]) -> list[list[Vm]]:
     for vm in vms.values():
         for group in vm.together:
             members[group].append(vm)
-    parts, seen = [], set[VmName]()
+    parts = []
+    seen = set[VmName]()
     for vm in vms.values():
         if not vm.together:
             parts.append([vm])
             continue
         if vm.name in seen:
             continue
-        part, groups, at = [vm], set[str](), 0
+        part = [vm]
+        groups = set[str]()
+        at = 0
         seen.add(vm.name)
         while at < len(part):
             for group in part[at].together - groups:

@@ -20,7 +20,8 @@ from corolistener.ids import NodeId
 
 Size = tuple[int, ...]
 """An amount of each resource: memory, CPUs, and the number of VMs."""
-RESOURCES, NOTHING = range(3), (0, 0, 0)
+RESOURCES = range(3)
+NOTHING = (0, 0, 0)
 ANYWHERE = NodeId(0)
 """As the home of a unit: the unit may be on any node."""
 WORK_PER_NODE = 4

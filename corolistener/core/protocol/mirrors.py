@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from corolistener.core.model.levels import OLDEST_MEMBER
 from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost, Sectors
+from corolistener.core.protocol.declarations import WireForm
 from corolistener.ids import NodeId, Ticket
 
 
@@ -190,6 +191,8 @@ class MirrorRequest:
     """
 
     level: ClassVar[int] = OLDEST_MEMBER
+    wire: ClassVar[WireForm] = WireForm(42, "verb name id size node peer source degraded? snapshots?")
+
     verb: MirrorVerb
     name: str
     id: str

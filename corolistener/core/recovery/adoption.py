@@ -7,20 +7,17 @@ and neither VM is touched. See safety rules 1, 9 and 12.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 from corolistener.core.fencing import holds
-from corolistener.core.ledger import adopted, member_reports, wishes
+from corolistener.core.ledger import adoption_marks, member_reports, wishes
 from corolistener.core.membership import presence
-from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin
 from corolistener.core.model.config import NodeEntry, node_display_name
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
-from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
-from corolistener.core.model.view import Epoch
+from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.wish import Goal
 from corolistener.core.placement import inputs
@@ -28,7 +25,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import migration
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import rogues
-from corolistener.ids import Instant, NodeId, VmName
+from corolistener.ids import NodeId, VmName
 
 
 @dataclass(slots=True)
@@ -36,8 +33,6 @@ class Draft:
     """A ledger change in preparation.
 
     - `nodes`: for each VM that is being adopted, the nodes on which it runs.
-    - `again`: the members whose reports must be read again, because the result depends on the reports of other members.
-    - `open`: the members with an instance that waits for its adoption or for its new name.
     """
 
     s: RecoveryScope
@@ -45,8 +40,6 @@ class Draft:
     forgotten: set[VmName] = field(default_factory=set)
     nodes: dict[VmName, list[NodeId]] = field(default_factory=dict)
     names: dict[str, VmName] = field(default_factory=dict)
-    again: set[NodeId] = field(default_factory=set)
-    open: set[NodeId] = field(default_factory=set)
 
     def row_by_name(self, name: VmName) -> Placed | None:
         """Return the row with this name, including the changes of this draft, or None."""
@@ -74,38 +67,14 @@ class Draft:
         self.s.out.log(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=why)
 
 
-def on_view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
-    """Mark the inventories of all members as unread, because each member sends a new inventory for a new view."""
-    s.planning.unread = set(fact.formed.peers)
-    s.planning.agreed.clear()
-
-
-def on_readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
-    """Mark the member's report as unread, because the report was ignored while the member was quarantined."""
-    s.planning.mark_report_unread(fact.node)
-
-
 def reconcile_reports(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
     """Return the new and changed rows, and the names of the rows to remove."""
     draft = Draft(s)
-    for node in sorted(s.planning.unread & set(s.group.present)):
-        peer, before = s.group.peers[node], len(draft.placed) + len(draft.forgotten)
-        if not peer.disallowed:
-            _apply_inventory(draft, node, peer)
-        if len(draft.placed) + len(draft.forgotten) == before and node not in draft.again:
-            s.planning.unread.discard(node)
-        if not (draft.placed or draft.forgotten or peer.disallowed or node in draft.again | draft.open):
-            s.planning.agreed[node] = s.replica.version, set()
+    for node in s.group.present:
+        if not s.group.peers[node].disallowed:
+            _apply_inventory(draft, node, s.group.peers[node])
     _thaw_resolved_vms(draft)
     return draft.placed, draft.forgotten
-
-
-class MarksInputs(NamedTuple):
-    """Memo key: while it is unchanged, `missed_mark_changes` reads no report again."""
-
-    ledger_version: Version
-    epoch: Epoch
-    news: int
 
 
 def missed_mark_changes(s: RecoveryScope, halted: bool) -> Rows:
@@ -117,15 +86,6 @@ def missed_mark_changes(s: RecoveryScope, halted: bool) -> Rows:
     """
     ledger = s.replica.ledger
     names = ledger.placements.keys() if halted else ledger.moving | ledger.frozen
-    if not names:
-        return EMPTY
-    key = MarksInputs(
-        ledger_version=s.replica.version,
-        epoch=s.group.epoch,
-        news=s.group.news,
-    )
-    if not s.planning.marks_read.update_if_changed(key):
-        return EMPTY
     rows = (_with_reported_mark(s, ledger.placements[name]) for name in sorted(names))
     return Rows(placed=tuple(filter(None, rows)))
 
@@ -145,35 +105,25 @@ def _with_reported_mark(s: RecoveryScope, row: Placed) -> Placed | None:
     return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.with_mark(row.vm, mark))
 
 
-def _pop_unread_vm_names(draft: Draft, node: NodeId) -> set[VmName] | None:
-    """Return the member's VMs whose reports may disagree with the ledger, or None if any report may."""
-    version, changed = draft.s.planning.agreed.pop(node, (None, None))
-    return None if version != draft.s.replica.version or draft.placed or draft.forgotten else changed
-
-
 def _apply_inventory(draft: Draft, node: NodeId, peer: Peer) -> None:
-    said, changed = peer.inventory, _pop_unread_vm_names(draft, node)
-    for report in said.instances if changed is None else [said.by_name[name] for name in sorted(said.by_name.keys() & changed)]:
+    said = peer.inventory
+    for report in said.instances:
         _apply_instance_report(draft, node, report)
     for report in said.edited:
         _apply_edited_definition(draft, node, report)
     _apply_stops_and_undefines(draft, node, peer)
-    if changed is None:  # a ledger with which the member agreed has no inherited rows
-        _clear_stored_adoption_marks(draft, node)
+    _clear_stored_adoption_marks(draft, node)
 
 
 def _apply_instance_report(draft: Draft, node: NodeId, report: Report) -> None:
-    row, name = draft.row_of(report.vm), report.vm.name
+    row = draft.row_of(report.vm)
+    name = report.vm.name
     if name in draft.forgotten:
         return
-    if row is not None and row.to == node:
-        draft.again.add(node)  # the report counts when the move has ended, and the node may send no other
     if row is None or row.vm.name in draft.nodes:
         if not report.unmanaged and _check_vm_should_run(draft, node, report):
-            draft.open.add(node)
             _adopt_vm(draft, node, report, row)
     elif row.vm.name != name:
-        draft.open.add(node)
         _on_vm_renamed(draft, row, node, report)
     else:
         _update_row(draft, row, node, report)
@@ -219,7 +169,7 @@ def _apply_edited_definition(draft: Draft, node: NodeId, report: Report) -> None
     if report.let_go:
         draft.forget_row(row, report.unmanaged)
     elif holds.has_undefined_disks(draft.s, row):
-        draft.again.add(node)  # the edit would end a tie that the node's keeper has not seen, and would cause again
+        return  # the edit would end a tie that the node's keeper has not seen, and would cause again
     elif vm.name != row.vm.name:
         if draft.row_by_name(vm.name) is None and not row.on:
             draft.forget_row(row, f"it is called {vm.name} now")
@@ -246,16 +196,12 @@ def _check_vm_should_run(draft: Draft, node: NodeId, report: Report) -> bool:
     """Return whether the report shows that the user wants the VM to run.
 
     That is true if the VM is running. It is also true if its user has started it paused, or the node suspended it for lack of a
-    lease, provided that no other member has an instance. If another member might have one, the report is checked again in each
-    pass.
+    lease, provided that no other member has an instance.
     """
     by_node = report.brought or (report.pause == Pause.NODE.value and not report.generation)
     if report.state is not VmState.SUSPENDED or not (by_node or _is_started_paused(draft, node, report)):
         return report.state is VmState.RUNNING
-    alone = rogues.has_no_instance_elsewhere(draft.s, report.vm, node)
-    if not alone:
-        draft.again.add(node)
-    return alone
+    return rogues.has_no_instance_elsewhere(draft.s, report.vm, node)
 
 
 def _is_started_paused(draft: Draft, node: NodeId, report: Report) -> bool:
@@ -272,18 +218,19 @@ def _adopt_vm(draft: Draft, node: NodeId, report: Report, row: Placed | None) ->
     A VM is not adopted while its node reports a name conflict, because that node would let the VM run without a lease. The node
     reports again after it has stored the removal of the other VM.
     """
-    s, name = draft.s, report.vm.name
+    s = draft.s
+    name = report.vm.name
     if row is None and (other := draft.row_by_name(name)) is not None:
         _resolve_name_conflict(draft, node, report, other)
-    elif row is None and adopted.may_keep_removed_row(s, node, name):
-        draft.again.add(node)  # the VM began after the removal, so its node has seen no conflict
+    elif row is None and adoption_marks.may_keep_removed_row(s, node, name):
+        return  # the VM began after the removal, so its node has seen no conflict
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
         nodes.append(node)
         twice = f"runs on {presence.format_node_names(s, nodes)}" if len(nodes) > 1 else ""
         s.out.log(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
-        draft.put_row(replace(row, frozen=twice) if row is not None else adopted.with_adoption_mark(s, new))
+        draft.put_row(replace(row, frozen=twice) if row is not None else adoption_marks.with_adoption_mark(s, new))
 
 
 def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
@@ -304,7 +251,8 @@ def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> N
     If the report comes from the VM's own node, rename the ledger row. If the VM runs under the new name on another node, that
     is a second instance, so freeze the row.
     """
-    s, name = draft.s, report.vm.name
+    s = draft.s
+    name = report.vm.name
     if row.to or row.frozen or report.state is None:
         return
     if node == row.node and draft.row_by_name(name) is None and row.vm.name not in s.group.peers[node].inventory.by_name:
@@ -323,11 +271,12 @@ def _row_updated_from_report(
         return replace(row, on=True, frozen=f"was started by hand on {node_display_name(nodes, node)}")
     if node not in row.holders:
         return row
-    row = adopted.without_adoption_mark(row) if report.generation else row
-    on, vm = row.on or begins, row.vm
+    row = adoption_marks.without_adoption_mark(row) if report.generation else row
+    on = row.on or begins
+    vm = row.vm
     # Use only the source node's report. During a move both nodes report the VM, and small differences between their reports
     # would make the row change back and forth forever.
-    if node == row.node and not _may_report_be_outdated(row, node, report):
+    if report.vm != row.vm and node == row.node and not _may_report_be_outdated(row, node, report):
         vm = report.vm if report.vm.definition and not report.unmanaged else replace(report.vm, definition=row.vm.definition)
         vm = replace(vm, uuid=vm.uuid or row.vm.uuid, later=needs.updated_from_report(row.vm.later, vm.later))
     return row if on is row.on and vm == row.vm else replace(row, vm=vm, on=on)
@@ -372,12 +321,12 @@ def _apply_stops_and_undefines(draft: Draft, node: NodeId, peer: Peer) -> None:
 
 
 def _clear_stored_adoption_marks(draft: Draft, node: NodeId) -> None:
-    """Remove the marks of adoptions from earlier terms, once their node has stored the current term (core/ledger/adopted)."""
-    for marked in adopted.rows_marked_in_earlier_terms(draft.s, node):
-        if not adopted.has_stored_term(draft.s, node):
-            draft.again.add(node)
-        elif (row := draft.row_by_name(marked.vm.name)) is not None:
-            draft.put_row(adopted.without_adoption_mark(row))
+    """Remove the marks of adoptions from earlier terms, once their node has stored the current term."""
+    if not adoption_marks.has_stored_term(draft.s, node):
+        return
+    for marked in adoption_marks.rows_marked_in_earlier_terms(draft.s, node):
+        if (row := draft.row_by_name(marked.vm.name)) is not None:
+            draft.put_row(adoption_marks.without_adoption_mark(row))
 
 
 def _thaw_resolved_vms(draft: Draft) -> None:

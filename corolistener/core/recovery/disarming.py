@@ -27,7 +27,7 @@ tests/models/disarm.pml checks these steps exhaustively.
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.ledger import adopted, replication
+from corolistener.core.ledger import adoption_marks, replication
 from corolistener.core.membership import admission
 from corolistener.core.model import arming
 from corolistener.core.model.arming import ArmingStage, Notice
@@ -42,7 +42,8 @@ from corolistener.ids import Instant, NodeId
 
 def restore_stage_from_ledger(s: RecoveryScope) -> None:
     """Continue where the former process has stood down. It stored the end of the order before it announced any timeout."""
-    ledger, row = s.replica.ledger, s.replica.ledger.known.get(s.me)
+    ledger = s.replica.ledger
+    row = s.replica.ledger.known.get(s.me)
     if row is not None and arming.has_stood_down(row, ledger.panic) and not s.replica.doubt and s.config.xapi is None:
         s.arming.stage = ArmingStage.DOWN if row.boot == s.config.boot else ArmingStage.BOOTED
         s.arming.notice = arming.notice_of(row)
@@ -60,7 +61,8 @@ def follow_arming_order(s: RecoveryScope, now: Instant) -> None:
 
 
 def _advance_stand_down(s: RecoveryScope, token: str) -> None:
-    mine, dog = s.arming, s.watchdog
+    mine = s.arming
+    dog = s.watchdog
     if mine.stage is not ArmingStage.DOWN:
         _announce_notice(s, Notice(arming.ASKED, token))
         if not admission.is_announcement_committed(s, replication.committed_index(s)) or s.disk.promise.since is not None:
@@ -77,7 +79,8 @@ def _advance_stand_down(s: RecoveryScope, token: str) -> None:
 def _advance_rearming(s: RecoveryScope, now: Instant) -> None:
     """Protect the VMs again after `arm`. Wait for the lease and the admission first, because this node would otherwise suspend
     its VMs at once."""
-    upto, index = replication.committed_index(s), s.replica.version.index
+    upto = replication.committed_index(s)
+    index = s.replica.version.index
     if upto >= index and replication.is_stored(s, index) and s.lease.is_valid(now) and admission.is_admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
     if s.arming.stage is ArmingStage.WAKING and device.may_announce_watchdog(s):
@@ -124,7 +127,7 @@ def _are_vms_at_risk(s: RecoveryScope, node: NodeId) -> bool:
     down = arming.has_stood_down(row, s.replica.ledger.panic)
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING:
-            return not (down and adopted.has_stored_term(s, node))
+            return not (down and adoption_marks.has_stored_term(s, node))
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             notice = arming.notice_of(row)
             fed_by_keeper = notice is not None and notice.step == arming.FED

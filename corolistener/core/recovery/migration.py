@@ -23,12 +23,12 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.wish import Goal
-from corolistener.core.placement import choices, closed, inputs, storage
+from corolistener.core.placement import choices, eligibility, inputs, storage
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.recovery import homes, restarts
+from corolistener.core.recovery import home_marks, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import move_table, outages
@@ -266,7 +266,7 @@ def begin_move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     live = live and instance is not None and can_migrate(instance) and not storage.hangs_for_vm(s, row)
     s.out.log(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(
-        moves.without_move_marks(homes.with_home_if_drained(s, wishes.without_wish(row))),
+        moves.without_move_marks(home_marks.with_home_if_drained(s, wishes.without_wish(row))),
         to=to,
         live=live,
         asked=False,
@@ -382,7 +382,7 @@ def why_not_movable_yet(s: RecoveryScope, row: Placed) -> str:
         return "it is being stopped"
     if storage.hangs_for_vm(s, row):
         return ""  # it is restarted, whatever its state
-    if silent := closed.describe_silent_libvirt(s, row.node):
+    if silent := eligibility.describe_silent_libvirt(s, row.node):
         return silent
     if not member_reports.is_inventory_complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `begin_move` would shut it down
@@ -424,7 +424,8 @@ def choose_other_node(s: RecoveryScope, row: Placed, live: bool, companions: Seq
 
 def _plan_drain_moves(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. VMs whose last move failed come last, one at a time."""
-    rows, failed = {row.vm.name: row for row in waiting}, s.planning.failed_to
+    rows = {row.vm.name: row for row in waiting}
+    failed = s.planning.failed_to
     if fresh := [row for row in waiting if row.vm.name not in failed]:
         planned = inputs.choose_nodes(s, fresh, {row.node for row in fresh}, live=True)
         if found := _begin_planned_moves(s, planned, rows, room, now):

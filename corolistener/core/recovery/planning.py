@@ -3,8 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from corolistener.core.model.memo import LastSeen, Memo
-from corolistener.core.model.rows import Version
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.protocol.messages import Alarm
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -18,12 +17,12 @@ the end of some jobs, so a node checks for that once a second."""
 
 @dataclass(slots=True)
 class Pacing:
-    """When voluntary moves may begin (core/recovery/calm, voluntary). A new master begins with a full hold-off.
+    """When voluntary moves may begin (core/recovery/hold_off, voluntary). A new master begins with a full hold-off.
 
     - `members`, `calm_since`: the members with their health, and when these last changed.
     - `waived`: True if an operator has asked for moves since then. No hold-off applies to these.
     - `losses`: for each node, how often it was lost lately, and when that is forgotten.
-    - `looked`, `look_at`: the inputs of the last search for moves, and the earliest time of the next one.
+    - `look_at`: the earliest time of the next search for moves.
     - `back_off`: until when each VM waits after a move that has failed or was refused.
     - `rests`: until when each VM that has just moved is not moved to even out memory.
     - `released`: the VMs whose `held` and `failures` an operator has reset, until the ledger has that.
@@ -33,7 +32,6 @@ class Pacing:
     calm_since: Instant = Instant(0)
     waived: bool = False
     losses: dict[NodeId, tuple[int, Instant]] = field(default_factory=dict)
-    looked: Memo = field(default_factory=Memo)
     look_at: Instant = Instant(0)
     back_off: dict[VmName, Instant] = field(default_factory=dict)
     rests: dict[VmName, Instant] = field(default_factory=dict)
@@ -45,16 +43,6 @@ class Planning:
     """The master's planning state. `alarm` holds a request to begin or end a panic until the ledger records the request."""
 
     alarm: Alarm | None = None
-    unread: set[NodeId] = field(default_factory=set)
-    """Members whose reports the ledger may not reflect yet."""
-    agreed: dict[NodeId, tuple[Version, set[VmName]]] = field(default_factory=dict)
-    """For each member: the ledger version with which all its instances agreed, and the VMs whose reports have changed since."""
-    considered: Memo = field(default_factory=Memo)
-    """The inputs of the last planning pass. The master skips planning while they are unchanged."""
-    marks_read: Memo = field(default_factory=Memo)
-    """The inputs of the last search for marks of VMs that leave the cluster."""
-    roomless: Memo = field(default_factory=Memo)
-    """The inputs of the last plan, if it found no room for any lost VM."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
     unfit: dict[VmName, int] = field(default_factory=dict)
@@ -71,18 +59,9 @@ class Planning:
     """The daemons that leave during an operator's maintenance, as incarnations by node. The ledger does not record that."""
     pacing: Pacing = field(default_factory=Pacing)
 
-    def mark_report_unread(self, sender: NodeId, changed: Iterable[VmName] | None = None) -> None:
-        """Record that a member has reported its VMs. `changed`: the instances whose reports are new, if that is known."""
-        self.unread.add(sender)
-        if changed is None:
-            self.agreed.pop(sender, None)
-        elif sender in self.agreed:
-            self.agreed[sender][1].update(changed)
-
     def mark_node_leaving(self, node: NodeId, incarnation: str) -> None:
         """Record that the drain of this node must not wait any longer."""
         self.leaving[node] = incarnation
-        self.considered.clear()
 
     def cancel_back_off(self, name: VmName, attempts: int = 1) -> None:
         """Cancel the VM's back-off for this number of attempts, because an operator has made a new request."""

@@ -9,42 +9,38 @@ node. The next group waits until the ledger has these placements. Otherwise two 
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.fencing import schedule
 from corolistener.core.ledger import copies, replication
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import arming
-from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows, Version
-from corolistener.core.model.view import Epoch
-from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import choices, inputs, networks
+from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows
+from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
 from corolistener.core.recovery import (
     adoption,
-    calm,
     disarming,
     drift,
-    failing,
     fulfilment,
-    homes,
+    hold_off,
+    home_marks,
     migration,
     retirement,
-    stranded,
+    start_failures,
+    storage_failover,
     voluntary,
 )
 from corolistener.core.recovery.scope import RecoveryScope
-from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 
 def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: voluntary.Keeps) -> None:
     """Propose the next change of the ledger, if this node is master. `asked` returns the next operator-requested change."""
     halted = s.replica.ledger.panic is not None
-    calm.restart_hold_off_on_change(s, halted, now)
+    hold_off.restart_hold_off_on_change(s, halted, now)
     if not replication.may_propose(s):
         return
     rows = (
@@ -58,41 +54,19 @@ def propose_next_change(s: RecoveryScope, now: Instant, asked: Callable[[], Rows
         replication.propose_change(s, rows)
 
 
-class PlanningInputs(NamedTuple):
-    """Memo key: while it is unchanged, the master plans no relocation and no move."""
-
-    ledger_version: Version
-    epoch: Epoch
-    news: int
-    mirrors_turn: int
-    new_proofs: tuple[Proven, ...]
-    expired_timers: list[Instant]
-    without_disk: tuple[NodeId, ...]
-
-
 def _plan_vm_changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = schedule.collect_new_proofs(s, now)
     placed, forgotten = adoption.reconcile_reports(s)
-    key = PlanningInputs(
-        ledger_version=s.replica.version,
-        epoch=s.group.epoch,
-        news=s.group.news,
-        mirrors_turn=s.mirrors.turn,
-        new_proofs=proven,
-        expired_timers=[at for at in (*migration.recheck_times(s), *outages.expiry_times(s)) if now >= at],
-        without_disk=tuple(s.disk.apart),
-    )
-    if s.planning.considered.update_if_changed(key):
-        lost = _proven_lost_nodes(s, proven)
-        fulfilled = fulfilment.rows_of_fulfilled_wishes(s, lost)
-        placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
-        # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
-        adopts = bool(placed or forgotten)
-        going = {} if adopts else _move_most_urgent_vms(s, lost, now)
-        placed = going | migration.conclude_moves(s, lost, now) | placed
-        if not adopts and not going:
-            s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
+    lost = _proven_lost_nodes(s, proven)
+    fulfilled = fulfilment.rows_of_fulfilled_wishes(s, lost)
+    placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
+    # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
+    adopts = bool(placed or forgotten)
+    going = {} if adopts else _move_most_urgent_vms(s, lost, now)
+    placed = going | migration.conclude_moves(s, lost, now) | placed
+    if not adopts and not going:
+        s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
     rows = tuple(placed[name] for name in sorted(placed))
     return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.nodes_back_from_leave(s))
 
@@ -101,8 +75,8 @@ def _move_most_urgent_vms(s: RecoveryScope, lost: set[NodeId], now: Instant) -> 
     """Return the rows of the most urgent VMs that must leave their nodes."""
     return (
         _relocate_lost_vms(s, lost)
-        or stranded.begin_next_moves(s, now)
-        or failing.relocate_failing_vm(s, now)
+        or storage_failover.begin_next_moves(s, now)
+        or start_failures.relocate_failing_vm(s, now)
         or migration.begin_next_drain_moves(s, now)
     )
 
@@ -116,17 +90,6 @@ def _proven_lost_nodes(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[Node
 # -- placements
 
 
-class RelocationInputs(NamedTuple):
-    """Memo key: while it is unchanged, a plan that found no room for any lost VM is not repeated."""
-
-    ledger_version: Version
-    epoch: Epoch
-    lost: set[NodeId]
-    leaving: set[NodeId]
-    takers: list[Capacity]
-    last_resorts: dict[NodeId, set[str]]
-
-
 def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     """Return rows with new nodes for the VMs of lost nodes that are proven to run nothing."""
     rows = s.replica.ledger.placements
@@ -134,27 +97,16 @@ def _relocate_lost_vms(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Plac
     owed_vms = {name: rows[name] for name in names if rows[name].relocatable}
     if not owed_vms or s.config.serving.relocates:  # see core/mastership/delegation
         return {}
-    key = RelocationInputs(
-        ledger_version=s.replica.version,
-        epoch=s.group.epoch,
-        lost=lost,
-        leaving={node for node in s.replica.ledger.nodes_with_vms() if inputs.is_node_being_vacated(s, node)},
-        takers=inputs.nodes_taking_vms(s, quick=True),
-        last_resorts=networks.needs_lacking_only_a_card(s),
-    )
-    if not s.planning.roomless.update_if_changed(key):
-        return {}
     planned = inputs.choose_nodes(s, owed_vms.values())
-    if planned.placements:
-        s.planning.roomless.clear()
     for each in planned.owed:
         s.log_if_changed(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.format_refusals(each.refusals))
     found = {}
     for placement in planned.placements:
         row = owed_vms[placement.vm.name]
-        anew = replace(homes.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
+        anew = replace(home_marks.with_home_if_drained(s, row), node=placement.node, generation=row.generation + 1)
         found[placement.vm.name] = replace(anew, to=NodeId(0), live=True, tried=())
-        s.out.told.pop(f"vm-{placement.vm.name}", None)
+        for topic in ("vm", "stranded", "failing"):
+            s.out.told.pop(f"{topic}-{placement.vm.name}", None)
         choices.log_chosen_node(s.out, placement, "node-lost")
         s.out.log(NoteCode.VM_PLACED, vm=placement.vm.name, node=placement.node, was=row.node, generation=row.generation + 1)
     return found

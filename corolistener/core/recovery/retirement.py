@@ -14,7 +14,7 @@ from corolistener.core.model.migration import outside
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.recovery import homes
+from corolistener.core.recovery import home_marks
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId
 
@@ -49,8 +49,8 @@ def next_change(s: RecoveryScope, now: Instant) -> Rows:
 
 def _release_vms(s: RecoveryScope, node: NodeId) -> Rows:
     """Return the change after which no VM returns to the node, and its stopped VMs belong to members."""
-    if returning := homes.vms_away_from(s, node):
-        return Rows(placed=homes.without_homes(returning))
+    if returning := home_marks.vms_away_from(s, node):
+        return Rows(placed=home_marks.without_homes(returning))
     if s.replica.ledger.proof_about(node) is None or s.replica.ledger.panic is not None:
         return EMPTY
     moved = (_placed_on_member(s, row) for row in s.replica.ledger.placements_on(node))

@@ -1,27 +1,27 @@
 """Live moves that nothing forces: failback, the return after a maintenance, the mending of rules, and balancing.
 
 core/placement/balance plans them, for an operator or automatically. The plan goes into the ledger as the agenda. The master
-begins one move at a time, and only if the gate is open (core/recovery/calm) and the move is still possible (safety rule 37).
+begins one move at a time, and only if the gate is open (core/recovery/hold_off) and the move is still possible (safety rule
+37).
 
 An automatic move that has failed is tried again after 2 and after 4 hold-offs, and then left to the operator.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import preferences
 from corolistener.core.model.preference_limits import FAILURES_MOST
 from corolistener.core.model.reports import VmState
-from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
+from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.placement import balance, choices, inputs, storage
 from corolistener.core.placement.balance import Goals, Rebalancing
 from corolistener.core.placement.board import GroupMove, Resident
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import PolicyRequest
-from corolistener.core.recovery import calm, homes, migration
+from corolistener.core.recovery import hold_off, home_marks, migration
 from corolistener.core.recovery.agenda import Agenda, agenda_of
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, VmName
@@ -37,19 +37,10 @@ WORK_PER_MS = 40
 OVERCOMMITS = "it would give up the room of [vms] tolerate"
 
 
-class SearchInputs(NamedTuple):
-    """Memo key: while it is unchanged, the master does not search for voluntary moves again."""
-
-    ledger_version: Version
-    news: int
-    calm_since: Instant
-    vms_backing_off: int
-    vms_resting: int
-
-
 def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
     """Return the next change of the ledger for voluntary moves. The master calls this when it has nothing else to change."""
-    ledger, pacing = s.replica.ledger, s.planning.pacing
+    ledger = s.replica.ledger
+    pacing = s.planning.pacing
     agenda = agenda_of(ledger)
     if agenda.begun:
         return EMPTY if any(name in ledger.moving for name, _ in agenda.moves[0].vms) else _retire_first_move(s, agenda, now)
@@ -57,20 +48,11 @@ def advance_agenda(s: RecoveryScope, keeps: Keeps, now: Instant) -> Rows:
         names, pacing.released = pacing.released, set()
         if rows := reset_failures_and_holds(s, names):
             return Rows(placed=rows)
-    if not _are_voluntary_moves_in_use(s) or now < max(calm.hold_off_ends_at(s), pacing.look_at):
+    if not _are_voluntary_moves_in_use(s) or now < max(hold_off.hold_off_ends_at(s), pacing.look_at):
         return EMPTY
     pacing.back_off, pacing.rests = (
         {vm: at for vm, at in each.items() if now < at} for each in (pacing.back_off, pacing.rests)
     )
-    key = SearchInputs(
-        ledger_version=s.replica.version,
-        news=s.group.news,
-        calm_since=pacing.calm_since,
-        vms_backing_off=len(pacing.back_off),
-        vms_resting=len(pacing.rests),
-    )
-    if not pacing.looked.update_if_changed(key):
-        return EMPTY
     found = _plan_or_begin_move(s, agenda, keeps, now)
     if not found:
         pacing.look_at = Instant(now + LOOK_MS)
@@ -86,16 +68,16 @@ def recheck_times(s: RecoveryScope) -> list[Instant]:
     """Return when the master must look for voluntary moves again."""
     pacing = s.planning.pacing
     return (
-        [calm.hold_off_ends_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()]
+        [hold_off.hold_off_ends_at(s), pacing.look_at, *pacing.back_off.values(), *pacing.rests.values()]
         if _are_voluntary_moves_in_use(s)
         else []
     )
 
 
 def _plan_or_begin_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Instant) -> Rows:
-    if outdated := homes.rows_clearing_stale_homes(s):
+    if outdated := home_marks.rows_clearing_stale_homes(s):
         return Rows(placed=outdated)
-    if not (agenda.moves or _may_find_moves(s)) or calm.why_not_calm(s):
+    if not (agenda.moves or _may_find_moves(s)) or hold_off.why_not_calm(s):
         return EMPTY
     if agenda.moves:
         return _begin_first_move(s, agenda, keeps, now)
@@ -154,7 +136,8 @@ def _resident_vms(s: RecoveryScope) -> Iterable[tuple[Placed, Resident]]:
 
 def _with_pacing_limits(s: RecoveryScope, row: Placed, resident: Resident) -> Resident:
     """Return the VM as an automatic plan sees it."""
-    name, pacing = row.vm.name, s.planning.pacing
+    name = row.vm.name
+    pacing = s.planning.pacing
     waits = name in pacing.back_off or row.later.marks.failures >= FAILURES_MOST
     return resident._replace(fixed=resident.fixed or waits, rests=resident.held or name in pacing.rests)
 
@@ -201,7 +184,7 @@ def _begin_first_move(s: RecoveryScope, agenda: Agenda, keeps: Keeps, now: Insta
     for row in rows:
         to = choices.log_chosen_node(s.out, Placement(row.vm, first.to), first.cause)
         moved = replace(migration.begin_move(s, row, to, live=True), tried=row.tried)
-        moving.append(homes.with_marks(moved, row.later.marks))
+        moving.append(home_marks.with_marks(moved, row.later.marks))
     return Rows(placed=tuple(moving), extras=(agenda._replace(begun=True).to_row(),))
 
 
@@ -218,7 +201,9 @@ def _why_move_is_impossible(s: RecoveryScope, move: GroupMove) -> str:
 
 def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
     """Return the change that takes the first move off the agenda, and counts its failure if it was automatic."""
-    first, pacing, hold_off_ms = agenda.moves[0], s.planning.pacing, s.config.vms.voluntary.hold_off_ms
+    first = agenda.moves[0]
+    pacing = s.planning.pacing
+    hold_off_ms = s.config.vms.voluntary.hold_off_ms
     changed = []
     for name, source in first.vms:
         if (row := s.replica.ledger.placements.get(name)) is None:
@@ -230,7 +215,7 @@ def _retire_first_move(s: RecoveryScope, agenda: Agenda, now: Instant) -> Rows:
         elif row.node == source:
             marks = marks._replace(failures=min(marks.failures + (not agenda.by), FAILURES_MOST))
             pacing.back_off[name] = Instant(now + (hold_off_ms << marks.failures))
-        if (new := homes.with_marks(row, marks)) is not row:
+        if (new := home_marks.with_marks(row, marks)) is not row:
             changed.append(new)
     return Rows(placed=tuple(changed), extras=(agenda._replace(moves=agenda.moves[1:], begun=False).to_row(),))
 
@@ -250,7 +235,7 @@ def row_after_cancel(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row of a VM whose migration an operator cancels. If the move was automatic, it is not tried again."""
     agenda = agenda_of(s.replica.ledger)
     automatic = agenda.begun and not agenda.by and row.vm.name in dict(agenda.moves[0].vms)
-    return homes.with_marks(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
+    return home_marks.with_marks(row, row.later.marks._replace(failures=FAILURES_MOST)) if automatic else row
 
 
 def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_held: bool = False) -> tuple[Placed, ...]:
@@ -260,14 +245,15 @@ def reset_failures_and_holds(s: RecoveryScope, names: Iterable[VmName], keep_hel
         s.planning.pacing.back_off.pop(name, None)
         if (row := s.replica.ledger.placements.get(name)) is not None:
             marks = row.later.marks
-            if (new := homes.with_marks(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
+            if (new := home_marks.with_marks(row, marks._replace(held=marks.held and keep_held, failures=0))) is not row:
                 found.append(new)
     return tuple(found)
 
 
 def accept_operator_agenda(s: RecoveryScope, agenda: Agenda) -> Rows:
     """Return the change that records an operator's agenda. It begins without a hold-off."""
-    s.planning.pacing.waived, s.planning.pacing.look_at = True, Instant(0)
+    s.planning.pacing.waived = True
+    s.planning.pacing.look_at = Instant(0)
     return Rows(
         placed=reset_failures_and_holds(s, {name for each in agenda.moves for name, _ in each.vms}, keep_held=True),
         extras=(agenda.to_row(),),

@@ -14,7 +14,9 @@ def database_status(s: StatusScope) -> answers.Database | None:
     """Return the status of the database; None if no node is known to control one."""
     if not s.config.serving.promotes and not s.databases.reports and not database_hosts.has_cluster_a_database(s):
         return None
-    found, source, lineage = replicas.replica_states(s), replicas.primary_server(s), replicas.recorded_lineage(s)
+    found = replicas.replica_states(s)
+    source = replicas.primary_server(s)
+    lineage = replicas.recorded_lineage(s)
     sync = source.sync if source is not None else max(lineage.sync, *(each.server.sync for each in found), 0)
     return {
         "system": (source.system if source is not None else lineage.system) or None,

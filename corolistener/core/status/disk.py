@@ -32,7 +32,11 @@ def _node_state_on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
         return "unknown" if disk.sequence <= beats.LATE_BEATS else "still"
     if s.group.is_member_or_pending(node) and (node != s.me or cell.leased):
         return "moves"
-    return "released" if cell.answered else "moves" if cell.running == 0 else "runs-vms"
+    if cell.answered:
+        return "released"
+    if cell.running == 0:
+        return "moves"
+    return "runs-vms"
 
 
 def arbiter_status(s: StatusScope, now: Instant) -> Arbiter | None:
@@ -47,7 +51,8 @@ def arbiter_status(s: StatusScope, now: Instant) -> Arbiter | None:
         why = s.arbiter.refusal
         state = "refused" if why else "bidding"
     elif s.arbiter.won:
-        state, why = "won", ""
+        state = "won"
+        why = ""
     else:
         why = arbiter.why_not_ready_for_split(s)
         state = "not-ready" if why else "ready"

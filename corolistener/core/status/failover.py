@@ -12,13 +12,13 @@ from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs, side, side_text
-from corolistener.core.hold.shown import holds_endangered_by_loss
+from corolistener.core.hold.hold_status import holds_endangered_by_loss
 from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
 from corolistener.core.membership import uplink, verdict
 from corolistener.core.membership.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
-from corolistener.core.mirrors import dependence, knowledge
+from corolistener.core.mirrors import dependencies, mirror_state
 from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.vm import Vm
@@ -105,7 +105,8 @@ def why_ledger_waits(s: StatusScope) -> str:
 
 def find_bearable_losses(s: StatusScope, most: int, judge: Judge) -> Bearable:
     """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
-    left, kinds = WORK_MOST // max(1, len(s.group.present)), _group_interchangeable_members(s)
+    left = WORK_MOST // max(1, len(s.group.present))
+    kinds = _group_interchangeable_members(s)
     for count in range(1, most + 1):
         for lost in _distinct_loss_sets(kinds, count):
             if (left := left - 1) < 0:
@@ -129,7 +130,10 @@ def _provability_by_node(s: StatusScope) -> dict[NodeId, bool] | None:
 
 def _group_interchangeable_members(s: StatusScope) -> list[list[NodeId]]:
     """Group the members that `gaps` cannot tell apart."""
-    present, quorum, database, sure = s.group.present, s.quorum, database_status(s), _provability_by_node(s)
+    present = s.group.present
+    quorum = s.quorum
+    database = database_status(s)
+    sure = _provability_by_node(s)
     if sure is None:
         return [[each] for each in present]
     replicas = {each["node"] for each in database["replicas"]} if database is not None else set()
@@ -183,7 +187,8 @@ def survey_losses(s: StatusScope) -> list[Loss]:
 
 def keeps_quorum_without(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     """Return whether the other members would have a quorum. The device's vote counts only if each of them has it."""
-    rest, quorum = frozenset(s.group.present) - lost, s.quorum
+    rest = frozenset(s.group.present) - lost
+    quorum = s.quorum
     if s.arbitrated:
         return replace(
             quorum, left_out=arbiter.NOBODY if arbiter.why_not_ready_for_split(s) else arbiter.all_voters(s) - rest
@@ -214,11 +219,11 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return a gap if a VM would be left without a current copy of a mirror, wherever that VM runs."""
     needed = set[NodeId]()
     awaited = set[NodeId]()
-    for row, _ in dependence.mirrors_in_use(s):
+    for row, _ in dependencies.mirrors_in_use(s):
         rest = set(row.hosts) - lost
-        if lost.isdisjoint(row.hosts) or any(knowledge.is_copy_current(s, row, node) for node in rest):
+        if lost.isdisjoint(row.hosts) or any(mirror_state.is_copy_current(s, row, node) for node in rest):
             continue
-        if any(dependence.may_count_after_report(s, row, node) for node in rest):
+        if any(dependencies.may_count_after_report(s, row, node) for node in rest):
             awaited |= rest
         else:
             needed.update(node for node in row.hosts if node in lost and not row.excludes_copy_on(node))
@@ -228,7 +233,8 @@ def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
 
 
 def _cluster_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
-    found, rest = basic_gaps(s, lost, any_time), frozenset(s.group.present) - lost
+    found = basic_gaps(s, lost, any_time)
+    rest = frozenset(s.group.present) - lost
     if found:
         return found
     if s.replica.ledger.panic is not None:
@@ -269,7 +275,7 @@ def verdict_after_loss(s: StatusScope, lost: frozenset[NodeId], any_time: bool) 
     """Return the verdict that the other members would have after the loss of these nodes."""
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
-    commits = bool(awaited or dependence.vms_stalled_by_loss(s, lost))
+    commits = bool(awaited or dependencies.vms_stalled_by_loss(s, lost))
     half = commits and not replication.can_commit(s, rest)
     if half:
         awaited = {*lost, *sync.absent_in_sync_nodes(s)}

@@ -36,5 +36,6 @@ class Files:
 
 def config_file_state(s: StatusScope) -> Files:
     """Return the state of the local corosync.conf and of the file in force."""
-    own, on_probation = s.local_file, s.changes.probation is not None
+    own = s.local_file
+    on_probation = s.changes.probation is not None
     return Files(own.cluster, own.busy, own.running, s.in_force.file, s.in_force.nodes, s.group.formed_once, on_probation)

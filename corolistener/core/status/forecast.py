@@ -6,14 +6,14 @@ from typing import assert_never
 from corolistener.answers.vms import Forecast, Placement, Stall
 from corolistener.core.fencing import holds, proofs
 from corolistener.core.fencing.node_states import NodeState, node_state_of
-from corolistener.core.hold.shown import held_nodes, holds_endangered_by_loss
+from corolistener.core.hold.hold_status import held_nodes, holds_endangered_by_loss
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import boot_wait, need_texts, needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
-from corolistener.core.placement import closed, inputs, networks, planner
+from corolistener.core.placement import eligibility, inputs, networks, planner
 from corolistener.core.placement.inputs import plan_for_loss_or_drain
 from corolistener.core.placement.obstacles import Obstacle, Refusal, refusals_as_answers
 from corolistener.core.status import failover, outages, unprotected
@@ -28,7 +28,8 @@ def build_forecast(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> F
     if strange := sorted(nodes - known):
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
-    rows, plan = s.replica.ledger.placements, plan_for_loss_or_drain(s, nodes, drained)
+    rows = s.replica.ledger.placements
+    plan = plan_for_loss_or_drain(s, nodes, drained)
     if drained and (why := _why_cannot_drain(s, min(nodes))):
         plan = _plan_with_all_vms_refused(plan, why)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
@@ -59,14 +60,14 @@ def _add_mirror_effects(s: StatusScope, forecast: Forecast, nodes: frozenset[Nod
             forecast["stall"] = stall
         return
     node = min(nodes)
-    if resyncs := dependence.resyncs_awaited_by_drain(s, node):
+    if resyncs := dependencies.resyncs_awaited_by_drain(s, node):
         forecast["resyncs"] = resyncs
-    if danger := dependence.why_host_must_stay_on(s, node):
+    if danger := dependencies.why_host_must_stay_on(s, node):
         forecast["danger"] = danger
 
 
 def _mirror_write_stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
-    vms = dependence.vms_stalled_by_loss(s, lost)
+    vms = dependencies.vms_stalled_by_loss(s, lost)
     if not vms:
         return None
     times = [figures["failover_ms"] for node in lost if (figures := outages.node_endurance(s, node))]
@@ -81,7 +82,7 @@ def _why_cannot_drain(s: StatusScope, node: NodeId) -> str:
     """Return why no VM can leave a node now, or ''."""
     match state := node_state_of(s, node):
         case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
-            return closed.describe_silent_libvirt(s, node)
+            return eligibility.describe_silent_libvirt(s, node)
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             return f"{presence.node_name(s, node)} has no working daemon"
         case NodeState.LOST:

@@ -69,7 +69,9 @@ def _lost_uplinks(s: StatusScope, node: NodeId, cut_off: dict[str, str], most: i
     users = dict[str, list[str]]()
     for name, row in s.replica.ledger.placements.items() if cut_off else ():
         for device in {cut_off[need] for need in needs.resources_of(row.vm) & cut_off.keys()}:
-            users.setdefault(device, []).extend([name] * (row.on and row.node == node))
+            names = users.setdefault(device, [])
+            if row.on and row.node == node:
+                names.append(name)
     return [
         {
             "node": node,

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorGroup, MirrorScrub, SectorRun
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import checking, deciding, dependence, knowledge, tending
+from corolistener.core.mirrors import dependencies, local_copies, mirror_state, row_changes, verification
 from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, device_path_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.upkeep import DAY_S, ScrubStage
@@ -24,7 +24,7 @@ def describe_groups(s: StatusScope) -> list[MirrorGroup]:
     """Return the volume groups that the members have reported."""
     return [
         {"node": node, "name": host.group, "free": host.free, "sector": host.sector, "why": host.why}
-        for node, host in knowledge.mirror_capable_hosts(s).items()
+        for node, host in mirror_state.mirror_capable_hosts(s).items()
     ]
 
 
@@ -38,22 +38,22 @@ def _describe_mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "size": row.size,
         "stage": row.stage.value,
         "source": row.source,
-        "snapshots": knowledge.upkeep_of(s, row).snapshots,
-        "committed": knowledge.is_row_committed(s, row),
-        "owner": knowledge.hosts_allowed_primary(s, row)[0],
+        "snapshots": mirror_state.upkeep_of(s, row).snapshots,
+        "committed": mirror_state.is_row_committed(s, row),
+        "owner": mirror_state.hosts_allowed_primary(s, row)[0],
         "sole": row.sole or None,
         "vms": [each.vm.name for each in s.mirrors.users.get(row.name, ())],
         "copies": [_describe_copy(s, row, node) for node in row.hosts],
         "why": row.why,
         "sector": row.sector,
-        "retries": knowledge.upkeep_of(s, row).retries,
+        "retries": mirror_state.upkeep_of(s, row).retries,
         "scrub": _describe_scrub(s, row),
     }
 
 
 def _describe_scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
-    upkeep = knowledge.upkeep_of(s, row)
-    report = knowledge.copy_report(s, row, checking.scrubbing_host(row))
+    upkeep = mirror_state.upkeep_of(s, row)
+    report = mirror_state.copy_report(s, row, verification.scrubbing_host(row))
     running = report.scrub if report is not None and upkeep.scrub is ScrubStage.RUNNING else None
     return {
         "state": upkeep.scrub.value,
@@ -69,14 +69,14 @@ def _describe_scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
 
 
 def _describe_copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
-    report = knowledge.copy_report(s, row, node)
+    report = mirror_state.copy_report(s, row, node)
     if report is None and node == s.me and s.mirrors.host is not None:
-        report = CopyReport(tending.local_copy_state(s, row))
+        report = CopyReport(local_copies.local_copy_state(s, row))
     said = report or CopyReport(CopyState(row.id, disk=Disk.UNKNOWN))
     state = said.state
     source = state.resyncing and state.good
-    host = knowledge.mirror_capable_hosts(s).get(node) or MirrorHost("", "")
-    other = knowledge.copy_report(s, row, row.peer_of(node))
+    host = mirror_state.mirror_capable_hosts(s).get(node) or MirrorHost("", "")
+    other = mirror_state.copy_report(s, row, row.peer_of(node))
     pause_s = 0 if other is None else other.pause_s
     word = _copy_state_label(s, row, node, report)
     if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
@@ -87,7 +87,7 @@ def _describe_copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "state": word,
         "disk": state.disk.value,
         "reported": report is not None,
-        "awaited": dependence.is_report_awaited(s, row, node),
+        "awaited": dependencies.is_report_awaited(s, row, node),
         "primary": state.primary,
         "published": state.published,
         "connected": state.connected,
@@ -114,39 +114,39 @@ def _describe_copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
 
 
 def _why_kept_apart(s: StatusScope, row: Mirror, node: NodeId, pause_s: int) -> str:
-    if knowledge.upkeep_of(s, row).offline == node:
+    if mirror_state.upkeep_of(s, row).offline == node:
         return "offline"
     return "breaking" if pause_s else ""
 
 
 def _unreadable_sectors(s: StatusScope, row: Mirror, report: CopyReport) -> list[SectorRun]:
     """A finding from before the last repair is being examined again."""
-    if report.source is None or report.source.retries != knowledge.upkeep_of(s, row).retries:
+    if report.source is None or report.source.retries != mirror_state.upkeep_of(s, row).retries:
         return []
     return [{"first": first, "count": count} for first, count in report.source.unreadable]
 
 
 def _copy_state_label(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) -> str:
-    if deciding.is_host_removed(s, node):
+    if row_changes.is_host_removed(s, node):
         return "removed"
     if row.kept == node:
         return "kept"
     if report is None:
         return "behind" if row.excludes_copy_on(node) else "unknown"
     if report.state.serial != row.side_of(node).serial:
-        return "missing" if knowledge.last_resort_copy(s, row, node) is None else "behind"
+        return "missing" if mirror_state.last_resort_copy(s, row, node) is None else "behind"
     if report.state.disk is Disk.DISKLESS or report.state.failing:
         return "failed"
     if row.excludes_copy_on(node) or report.state.disk is Disk.INCONSISTENT:
         return "behind"
-    return "current" if report.state.good or knowledge.is_copy_current(s, row, node) else "unconfirmed"
+    return "current" if report.state.good or mirror_state.is_copy_current(s, row, node) else "unconfirmed"
 
 
 def describe_for_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
     """Return what its mirrors mean for a VM. The history records each change, so this has no progress."""
     if not s.mirrors.rows:
         return {}
-    frozen = [row.name for row in knowledge.mirrors_of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
+    frozen = [row.name for row in mirror_state.mirrors_of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
     if frozen and has_instance:
         problem = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
         return {"mirror_problem": problem, "writes_frozen": True}
@@ -155,12 +155,12 @@ def describe_for_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirro
 
 
 def _is_frozen(s: StatusScope, row: Mirror, node: NodeId) -> bool:
-    state = knowledge.copy_state(s, row, node)
+    state = mirror_state.copy_state(s, row, node)
     return state.frozen and state.primary
 
 
 def _mirror_problem_text(s: StatusScope, placed: Placed) -> str:
-    for row in knowledge.mirrors_of_vm(s, placed.vm):
+    for row in mirror_state.mirrors_of_vm(s, placed.vm):
         if row.stage in (MirrorStage.CREATING, MirrorStage.FILLING):
             return f"the mirror {row.name} is not finished"
         if row.sole:
@@ -182,9 +182,9 @@ def change_detection_key(s: StatusScope) -> list[CopyCondition]:
     return [
         CopyCondition(
             mirror=row,
-            counts=knowledge.is_copy_current(s, row, node),
+            counts=mirror_state.is_copy_current(s, row, node),
             frozen=_is_frozen(s, row, node),
-            awaited=dependence.is_report_awaited(s, row, node),
+            awaited=dependencies.is_report_awaited(s, row, node),
         )
         for row in s.mirrors.rows.values()
         for node in row.hosts

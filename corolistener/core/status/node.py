@@ -13,7 +13,7 @@ from corolistener.core.fencing import (
     start_grace,
     vm_witness,
 )
-from corolistener.core.hold import shown
+from corolistener.core.hold import hold_status
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, old_daemons, waiver
@@ -39,7 +39,9 @@ RUNS = {True: "running", False: "stopped", None: "in-doubt"}
 
 def build_status(s: StatusScope, now: Instant) -> Status:
     """Return the status. Only the daemon knows `uptime_ms`, `unusable` and `hook`, so these are empty."""
-    group, agreed, file = s.group, s.in_force.file, s.local_file.file
+    group = s.group
+    agreed = s.in_force.file
+    file = s.local_file.file
     had = {duty.name.value: duty.had for duty in s.duties.all_duties()}
     lease_ms = max(0, s.lease.ends - now) if s.lease.ends is not None else 0
     status: Status = {
@@ -96,7 +98,7 @@ def build_status(s: StatusScope, now: Instant) -> Status:
         status["mirrors"] = describe_mirrors(s)
     if groups := describe_groups(s):
         status["mirror_groups"] = groups
-    shown.add_holds_to_status(s, status, now)
+    hold_status.add_holds_to_status(s, status, now)
     describe_isolation(s, status, now)
     return status
 
@@ -153,7 +155,9 @@ def _describe_nodes(s: StatusScope, now: Instant) -> list[Node]:
 
 def _describe_node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: Instant) -> Node:
     """`obstacles`: why the node cannot be master; None if it is no member."""
-    peer, joined, role = s.group.peers.get(entry.id), entry.id in s.group.ring_nodes, "-"
+    peer = s.group.peers.get(entry.id)
+    joined = entry.id in s.group.ring_nodes
+    role = "-"
     if joined and obstacles is not None and s.quorum.quorate:
         role = "M" if entry.id == s.elected.master else "S"
     node: Node = {

@@ -33,7 +33,8 @@ def _endurance_of_hosts(
     s: StatusScope, hosts: list[NodeId], storages: Collection[str], lost: Collection[NodeId] = ()
 ) -> Endurance | None:
     """Return the figures of the worst of these hosts. `lost`: the nodes that are lost together with it."""
-    vms, locks = s.config.vms, _has_locking_storage(s)
+    vms = s.config.vms
+    locks = _has_locking_storage(s)
     if not hosts:
         return None
     lasting = {each for each in storages if vms.lock_duration_ms([each])}

@@ -30,7 +30,7 @@ def log_waiting_vms_if_due(s: StatusScope, now: Instant) -> None:
     found = vm_states.waiting_vms_by_reason(s)
     for why in TOLD:
         if names := found.get(why):
-            more = f" and {len(names) - NAMES_MOST} more" * (len(names) > NAMES_MOST)
+            more = f" and {len(names) - NAMES_MOST} more" if len(names) > NAMES_MOST else ""
             s.out.log(NoteCode.VM_WAITS, why=why, vms=len(names), names=", ".join(names[:NAMES_MOST]) + more)
 
 

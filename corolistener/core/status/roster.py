@@ -116,7 +116,8 @@ def build_roster(s: StatusScope) -> Roster:
 
 
 def _has_current_config_and_ledger(s: StatusScope, node: NodeId) -> bool:
-    peer, file = s.group.peers[node], s.in_force.file
+    peer = s.group.peers[node]
+    file = s.in_force.file
     return peer.file == file and peer.running == file.version and s.replica.acks.get(node) == s.replica.version
 
 
@@ -124,7 +125,8 @@ def _build_seat(s: StatusScope, entry: NodeEntry) -> Seat:
     node = entry.id
     if node not in s.group.present:
         return Seat(entry, Presence.JOINING if node in s.group.ring_nodes else Presence.DEAD, gone=s.group.gone.get(node, ""))
-    peer, maintenance = s.group.peers[node], s.replica.ledger.maintenance.get(node)
+    peer = s.group.peers[node]
+    maintenance = s.replica.ledger.maintenance.get(node)
     if peer.disallowed:
         return Seat(entry, Presence.DISALLOWED, peer.arrival, awaits=_what_ends_quarantine(s, node))
     leaves = (maintenance is not None and maintenance.incarnation == peer.incarnation) or (node == s.me and is_node_leaving(s))

@@ -10,7 +10,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import breaches, inputs
 from corolistener.core.placement.balance import Rebalancing
 from corolistener.core.placement.breaches import Breach
-from corolistener.core.recovery import calm, voluntary
+from corolistener.core.recovery import hold_off, voluntary
 from corolistener.core.recovery.agenda import agenda_of
 from corolistener.core.status import failover, tolerance
 from corolistener.core.status.scope import StatusScope
@@ -64,7 +64,7 @@ def preview_balance(s: StatusScope, most: int) -> Balance:
         ],
         "more": plan.more,
         "by": agenda.by,
-        "waits": "" if agenda.begun else calm.why_not_calm(s),
+        "waits": "" if agenda.begun else hold_off.why_not_calm(s),
         "misplaced": sorted(breaches.find_breaches(after)),
         "loads": _loads_before_and_after(s, after),
         "overcommits": bool(plan.moves)

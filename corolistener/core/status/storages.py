@@ -2,7 +2,7 @@
 
 from corolistener.answers.status import FailedDevice, FailedStorage
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.reports import Trouble
 from corolistener.core.model.rows import Placed
@@ -49,13 +49,14 @@ def failed_storages(s: StatusScope, most: int | None) -> list[FailedStorage]:
 
 def describe_storage_problem(s: StatusScope, row: Placed) -> str:
     """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
-    lost, where = storage.failures_affecting_vm(s, row.vm, row.node), presence.node_name(s, row.node)
+    lost = storage.failures_affecting_vm(s, row.vm, row.node)
+    where = presence.node_name(s, row.node)
     failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
     failed += [(each.storage, each.why) for each in storage.failures_on_node(s, row.node) if each.vm == row.vm.name]
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
         return what
-    if mirror := dependence.find_unserved_mirror(s, row.vm, {row.node}):
+    if mirror := dependencies.find_unserved_mirror(s, row.vm, {row.node}):
         return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
     if not all(storage.other_nodes_reaching(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"
@@ -70,10 +71,8 @@ def _describe_what_follows(s: StatusScope, row: Placed, where: str) -> str:
         return why and f"if its process does not end, switch {where} off and confirm that, because {why}"
     if not any(row.vm.storages <= each.storages for each in inputs.nodes_taking_vms(s, {row.node})):
         return "no member that reaches it takes VMs now"
-    limit_s, order = (
-        s.config.vms.storage_ms // 1000,
-        f"`{commands.vm_command('relocate', row.vm.name)}` restarts it elsewhere now",
-    )
+    limit_s = s.config.vms.storage_ms // 1000
+    order = f"`{commands.vm_command('relocate', row.vm.name)}` restarts it elsewhere now"
     if not limit_s or inputs.why_immovable(s, row):
         return order
     return f"it moves after {limit_s} s of that failure if another node has room, and {order}"

@@ -20,7 +20,8 @@ from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import VmName
 
-WORK_PER_MS, HEARTBEAT_MOST_MS = 200, 500
+WORK_PER_MS = 200
+HEARTBEAT_MOST_MS = 500
 """The work of one search in the core, for each millisecond of the heartbeat interval. A request needs at most two searches.
 The lease has two intervals to spare, so they cannot end it."""
 
@@ -28,9 +29,11 @@ The lease has two intervals to spare, so they cannot end it."""
 def snapshot_for_loss_search(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
-    layout, bearable = cluster_layout(s), failover.find_bearable_losses(s, len(s.group.present), failover.gaps_after_loss)
+    layout = cluster_layout(s)
+    bearable = failover.find_bearable_losses(s, len(s.group.present), failover.gaps_after_loss)
     layout = replace(layout, hosts=tuple(storage.capacity_after_repair(s, host) for host in layout.hosts))
-    takers, silent = {each.node for each in layout.takers}, failover.members_yet_to_check_needs(s)
+    takers = {each.node for each in layout.takers}
+    silent = failover.members_yet_to_check_needs(s)
     for node in s.group.present if bearable.losses else ():
         vms = [row.vm for row in s.replica.ledger.placements_on(node) if row.on]
         if gaps := failover.start_gaps(s, vms, takers - {node}, silent) + failover.finding_gaps(s, (node,), vms):
@@ -43,7 +46,8 @@ def objection_to_change(s: StatusScope, change: Rows) -> Objection | None:
     wanted = s.config.vms.tolerate
     if not wanted:
         return None
-    promise, plan = f"{format_loss_of(wanted)} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
+    promise = f"{format_loss_of(wanted)} ([vms] tolerate)"
+    plan = f"see `corolistener plan --any {wanted}`"
     work = WORK_PER_MS * min(s.config.timing.heartbeat_ms, HEARTBEAT_MOST_MS)
     work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
     if work <= 0:

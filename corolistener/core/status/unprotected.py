@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from corolistener.answers.vms import Unprotected, UnprotectedVm
 from corolistener.core.model.reports import UNPROTECTED_NAMED_MOST
-from corolistener.core.status import carriers
+from corolistener.core.status import hypervisors
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
@@ -27,7 +27,7 @@ def describe_nodes(s: StatusScope, nodes: Iterable[NodeId]) -> list[Unprotected]
 def describe_node(s: StatusScope, node: NodeId) -> Unprotected:
     """Return the node's VMs that are not in the ledger."""
     if node not in s.group.present:
-        only_votes = carriers.has_hypervisor(s, node) is False
+        only_votes = hypervisors.has_hypervisor(s, node) is False
         return {"node": node, "count": 0, "vms": [], "unknown": "" if only_votes else ABSENT}
     peer = s.group.peers[node]
     inventory = peer.inventory

@@ -41,7 +41,8 @@ class Sources(NamedTuple):
 
 def snapshot_sources(s: StatusScope, before: Sources | None) -> Sources:
     """Return the current sources. Comparing them with `before` is cheap."""
-    replica, peers = s.replica, {node: s.group.peers[node] for node in s.group.present}
+    replica = s.replica
+    peers = {node: s.group.peers[node] for node in s.group.present}
     rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
     members = [
         MemberCondition(

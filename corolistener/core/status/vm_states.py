@@ -4,10 +4,10 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
-from corolistener.core.hold.shown import has_keeper_seen_vm_stop, held_nodes
+from corolistener.core.hold.hold_status import has_keeper_seen_vm_stop, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence
+from corolistener.core.mirrors import dependencies
 from corolistener.core.model import arming
 from corolistener.core.model.migration import outside
 from corolistener.core.model.mirrors import non_mirror_storages
@@ -22,7 +22,10 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms import boots
 from corolistener.ids import NodeId, VmName
 
-IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
+IN_DOUBT = "in-doubt"
+UNKEPT = "unkept"
+UNPLACED = "unplaced"
+BOUND = "bound"
 
 
 @dataclass(slots=True)
@@ -68,7 +71,8 @@ def survey_vms(s: StatusScope) -> Survey:
     for name in sorted(rows.keys() - plain):
         row = rows[name]
         state = vm_state_of(s, row, found.members)
-        found.states[state if state != "none" else "down" if row.on else "off"] += 1
+        absence = "down" if row.on else "off"
+        found.states[absence if state == "none" else state] += 1
         if why := why_down(s, row, state, found.members)[0] or _why_unprotected(row, found.members):
             found.waiting.setdefault(why, []).append(name)
         if why in ("", UNKEPT, BOUND) and (kind := _notable_kind_by_state(s, row, state, found.members)):
@@ -80,7 +84,8 @@ def survey_vms(s: StatusScope) -> Survey:
 
 def _plainly_running_vms(s: StatusScope, members: MemberReports) -> set[VmName]:
     """Return VMs that certainly run and are not notable. This shortcut saves most of a survey's time."""
-    found, running = set[VmName](), VmState.RUNNING
+    found = set[VmName]()
+    running = VmState.RUNNING
     shared = {storage for storage, nodes in members.storages.items() if nodes > 1}
     lacks = frozenset[str]().union(*members.lacks.values())
     for name, row in s.replica.ledger.placements.items():
@@ -273,7 +278,7 @@ def _why_not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> t
     """Like `why_down`, for the VM of a lost node."""
     if any(s.replica.ledger.proof_about(node) is None for node in row.holders):
         return "no-proof", ()
-    if dependence.find_unserved_mirror(s, row.vm):
+    if dependencies.find_unserved_mirror(s, row.vm):
         return "mirror", ()
     if members.refused is None:
         members.refused = _lost_vms_without_room(s)
@@ -286,8 +291,12 @@ def _why_not_started(s: StatusScope, row: Placed, members: MemberReports) -> str
     if not s.quorate:
         return "no-quorum"
     if _has_lost_storage(s, row):
-        return "mirror" if dependence.find_unserved_mirror(s, row.vm) else "storage"
-    return "disks" if ties_of(row.vm, LAST_DISKS) else "given-up" if _has_node_given_up(row, members) else ""
+        return "mirror" if dependencies.find_unserved_mirror(s, row.vm) else "storage"
+    if ties_of(row.vm, LAST_DISKS):
+        return "disks"
+    if _has_node_given_up(row, members):
+        return "given-up"
+    return ""
 
 
 def _lost_vms_without_room(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:

@@ -7,25 +7,25 @@ from dataclasses import dataclass
 from itertools import starmap
 
 from corolistener.answers import vms as answers
-from corolistener.answers.vms import Instance, Notable, Unmanaged, Vm, Vms
+from corolistener.answers.vms import Candidate, Instance, Notable, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
-from corolistener.core.hold.shown import has_keeper_seen_vm_stop
+from corolistener.core.hold.hold_status import has_keeper_seen_vm_stop
 from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import dependence, knowledge
+from corolistener.core.mirrors import dependencies, mirror_state
 from corolistener.core.model import addresses, boot_wait
 from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, ties_of
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.operators import ways
-from corolistener.core.placement import closed, holds, networks
+from corolistener.core.operators import remedies
+from corolistener.core.placement import eligibility, holds, inputs, networks, planner
+from corolistener.core.placement.account import Account
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import refusals_as_answers
 from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages, unprotected
-from corolistener.core.status.candidates import candidate_nodes_for
-from corolistener.core.status.carriers import describe_vm_hosts
+from corolistener.core.status.hypervisors import describe_vm_hosts
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vm_states import (
     IN_DOUBT,
@@ -40,7 +40,7 @@ from corolistener.core.status.vm_states import (
     vm_state_of,
     why_down,
 )
-from corolistener.core.vms import activation, mirrored
+from corolistener.core.vms import activation, mirror_access
 from corolistener.ids import NodeId, VmName
 
 NOTABLE_MOST = 3
@@ -72,7 +72,8 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
     chosen = [name for name in found if name > selection.after]
     page = chosen[: selection.most]
     members = collect_member_reports(s, set(page)) if page else MemberReports()
-    first, broken = selection.names is None and not selection.after, rules.breaches_by_vm(s)
+    first = selection.names is None and not selection.after
+    broken = rules.breaches_by_vm(s)
     known = networks.networks_by_need(s)
     by_node = unprotected.describe_nodes(s, {*s.group.present, *(entry.id for entry in s.in_force.nodes)})
     answer: Vms = {
@@ -101,7 +102,8 @@ def build_vms_answer(s: StatusScope, selection: Selection, unmanaged: Iterable[t
 def _notable_vm_groups(
     s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings
 ) -> list[Notable]:
-    rows, found = s.replica.ledger.placements, list[Notable]()
+    rows = s.replica.ledger.placements
+    found = list[Notable]()
     for kind, names in (survey.waiting | survey.others).items():
         first = sorted((name for name in names if name in rows), key=lambda name: not survey.members.troubles[name])
         vms = [_describe_vm(s, rows[name], survey.members, broken.get(name, ()), known) for name in first[:NOTABLE_MOST]]
@@ -110,10 +112,13 @@ def _notable_vm_groups(
 
 
 def _describe_vm(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
-    vm, state, entry = row.vm, vm_state_of(s, row, members), s.nodelist_entry(row.node)
+    vm = row.vm
+    state = vm_state_of(s, row, members)
+    entry = s.nodelist_entry(row.node)
     why, refusals = why_down(s, row, state, members)
     lock, troubles = _lock_wait_and_troubles(s, row, state, members)
-    reports, lacks = members.reports[vm.name], unmet_needs_by_member(row, members)
+    reports = members.reports[vm.name]
+    lacks = unmet_needs_by_member(row, members)
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
     pause = _first_nonempty(each.pause for each in held)
     instances = list(starmap(_describe_instance, sorted(reports.items())))
@@ -226,7 +231,7 @@ def _advice_for_vm(s: StatusScope, row: Placed, why: str, state: str) -> str:
         return "; ".join(filter(None, (_why_in_doubt(s, row), _advice_about_tied_data(s, row, why))))
     advice = _advice_about_tied_data(s, row, why) or _why_start_is_blocked(s, row, state) or _state_disk_problems(s, why, state)
     if not advice and why == "no-room":
-        return ways.advice_to_end_maintenance(s, row.node)
+        return remedies.advice_to_end_maintenance(s, row.node)
     return advice
 
 
@@ -236,7 +241,7 @@ def _why_in_doubt(s: StatusScope, row: Placed) -> str:
         name = presence.node_name(s, node)
         if node in s.group.present and not s.group.peers[node].hypervisor:
             return f"the settings of {name} name no hypervisor"
-        if silent := closed.describe_silent_libvirt(s, node):
+        if silent := eligibility.describe_silent_libvirt(s, node):
             return silent
         if not s.quorate and node not in s.group.present:
             return f"this node has no quorum, and does not reach the daemon of {name}"
@@ -252,8 +257,8 @@ def _advice_about_tied_data(s: StatusScope, row: Placed, why: str) -> str:
 
 def _why_start_is_blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
-    if state == "starting" and (why := mirrored.why_stalled(s, row)):
-        awaited = any(dependence.may_count_after_report(s, each, row.node) for each in knowledge.mirrors_of_vm(s, row.vm))
+    if state == "starting" and (why := mirror_access.why_stalled(s, row)):
+        awaited = any(dependencies.may_count_after_report(s, each, row.node) for each in mirror_state.mirrors_of_vm(s, row.vm))
         return "" if awaited else f"it waits: {why}"
     return next((f"it waits: {each.why}" for each in activation.blocking_nodes(s, row)), "") if state == "starting" else ""
 
@@ -272,4 +277,26 @@ def _describe_unmanaged_vms(s: StatusScope, here: Iterable[tuple[str, str]]) -> 
             if each.unmanaged and s.replica.ledger.row_of(each.vm) is None:
                 found = [one for one in found if one["name"] != each.vm.name]
                 found.append({"name": each.vm.name, "why": each.unmanaged, "node": node})
+    return found
+
+
+# -- Reports for each node whether it can take a VM, and if not, why. Uses the same capacity accounting as the planner.
+
+
+def candidate_nodes_for(s: StatusScope, name: VmName) -> list[Candidate]:
+    """Evaluate each other node as a destination for this VM. Return the results sorted by node id."""
+    row = s.replica.ledger.placements[name]
+    leaving = {each.vm.name: each.vm for each in s.replica.ledger.placements_on(row.node) if each.on or each is row}
+    account = Account(inputs.nodes_taking_vms(s, {row.node}))
+    account.record_existing_vms([(each.vm, each.node) for each in inputs.existing_placements(s, leaving)])
+    unit = account.build_unit(next(part for part in planner.split_by_affinity(leaving) if row.vm in part))
+    found: list[Candidate] = []
+    for room, why in account.obstacles_by_node(unit):
+        obstacle, subject = (why[0].value, why[1]) if why is not None else ("", "")
+        missing_mib = max(0, unit.memory_kib - room.memory_kib + 1023) // 1024
+        found.append(
+            Candidate(
+                node=room.node, obstacle=obstacle, subject=subject, free_mib=room.memory_kib // 1024, missing_mib=missing_mib
+            )
+        )
     return found

@@ -63,7 +63,8 @@ def plan_vote_steps(roster: Roster, wanted: Mapping[NodeId, int]) -> list[tuple[
     """
     for node in sorted(wanted.keys() - roster.seats.keys()):
         raise RequestRefused("no-such-node", f"there is no node {node}")
-    votes, found = roster.votes, []
+    votes = roster.votes
+    found = []
     count = sum(abs(wanted[node] - votes[node]) for node in wanted)
     if count > STEPS_MOST:
         raise RequestRefused("bad-request", f"that changes {count} votes: change at most {STEPS_MOST} at a time")
@@ -106,7 +107,8 @@ def votes_for_own_removal(roster: Roster) -> Votes:
 
 def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
     """Raise RequestRefused if this node must not stop corosync on `node`."""
-    seat, name = roster.seats.get(node), roster.node_name(node)
+    seat = roster.seats.get(node)
+    name = roster.node_name(node)
     if seat is None or seat.presence is Presence.DEAD:
         raise RequestRefused("no-such-node", f"{name} is not in the ring: see `corolistener nodes`")
     if node == roster.me:

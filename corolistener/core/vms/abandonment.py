@@ -24,7 +24,6 @@ no lease.
 """
 
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.fencing import drill_results, endurance, kinds
 from corolistener.core.membership import admission
@@ -58,7 +57,8 @@ def node_abandoned_at(s: VmsScope) -> Instant | None:
     The timer begins anew while the heartbeat disk shows that no node has taken the VMs, and when a storage returns. The ring
     often returns together with the storage.
     """
-    since, disk = s.instances.since, s.disk
+    since = s.instances.since
+    disk = s.disk
     if since is not None and disk.promise.since is not None:
         return disk.promise.since
     if since is None:
@@ -109,7 +109,8 @@ def memory_kept_ms(s: VmsScope) -> int | None:
 
 def _means_of_proof(s: VmsScope) -> endurance.Means:
     """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
-    vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
+    vms = s.config.vms
+    exclusive = s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
     accepted = (
         ()
         if s.arming.unwatched
@@ -137,22 +138,3 @@ def _may_vms_run_elsewhere(s: VmsScope, now: Instant) -> bool:
     if since is None or (least := shortest_proof_timeout_ms(s)) is None:
         return False
     return s.disk.written_off or not s.lease.ever_held or now >= max(since, s.disk.spared_at) + least
-
-
-class AbandonmentInputs(NamedTuple):
-    """This module's part of the reconciler's memo keys."""
-
-    abandoned: bool
-    promised_since: Instant | None
-    unlocked_storages: frozenset[str]
-    outdated_instances: int
-
-
-def memo_inputs(s: VmsScope, now: Instant) -> AbandonmentInputs:
-    """Return everything that decides which instances are given up, except the instances and their storages' failures."""
-    return AbandonmentInputs(
-        abandoned=is_node_abandoned(s, now),
-        promised_since=s.disk.promise.since,
-        unlocked_storages=s.config.vms.unlocked,
-        outdated_instances=len(s.instances.outdated),
-    )

@@ -34,7 +34,8 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 SETTING = ("vms.activation", "lvm")
 """The entry in `relied_on` of a member that reports its volumes."""
-LOOK_MS, RETRY_MS = 10_000, 3000
+LOOK_MS = 10_000
+RETRY_MS = 3000
 """The time between two listings of the volumes, and the time after which a failed change is repeated."""
 CLAIM_MS = 30_000
 """How long volumes stay active for a user's start that has not created an instance."""
@@ -55,15 +56,17 @@ class Blocker(NamedTuple):
 
 def blocking_nodes(s: VmsScope, row: Placed) -> Iterator[Blocker]:
     """Yield the nodes that keep a VM from starting on its node, or from arriving on the target of its move."""
-    volumes, reports = volumes_of(row.vm), s.volumes.reports
+    volumes = volumes_of(row.vm)
+    reports = s.volumes.reports
     for node in sorted({*reports, *s.group.peers} - {*row.holders}) if volumes and _are_reports_exchanged(s) else ():
-        name, report = presence.node_name(s, node), reports.get(node, VolumeReport())
+        name = presence.node_name(s, node)
+        report = reports.get(node, VolumeReport())
         held = min(volumes.intersection((*report.active, *report.coming)), default="")
         if node in s.group.peers and SETTING in s.group.peers[node].relied_on and node not in s.volumes.current:
             yield Blocker(node, f"{name} has not reported its volumes", False)
         elif held and presence.is_present(s, node):
             why = dict(report.failed).get(held)
-            yield Blocker(node, f"{held} is still active on {name}" + f": {why}" * bool(why), bool(why))
+            yield Blocker(node, f"{held} is still active on {name}" + (f": {why}" if why else ""), bool(why))
         elif held and s.replica.ledger.proof_about(node) is None and s.nodelist_entry(node) is not None:
             yield Blocker(node, f"{held} may still be active on {name}, which is not proven to be off", True)
 
@@ -107,7 +110,6 @@ def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operat
     if failed := volumes_of(row.vm) & s.volumes.failed.keys() - (s.volumes.active or frozenset()):
         instance.count_refused_start(why, now, s.config.timing)
         s.volumes.failed = {volume: said for volume, said in s.volumes.failed.items() if volume not in failed}
-        s.instances.turn += 1
     elif is_start_stalled(s, row):
         s.log_if_changed(f"volumes-{row.vm.name}", NoteCode.VOLUME_AWAITED, vm=row.vm.name, why=why)
     if not why:
@@ -117,17 +119,18 @@ def check_operation_may_begin(s: VmsScope, instance: Instance, operation: Operat
 
 def _await_target_volumes(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:
     """Return whether the target has activated the VM's volumes. Let the move fail if it cannot, or takes too long."""
-    peer, report = s.group.peers.get(row.to), s.volumes.reports.get(row.to, VolumeReport())
+    peer = s.group.peers.get(row.to)
+    report = s.volumes.reports.get(row.to, VolumeReport())
     missing = volumes_of(row.vm).difference(report.active if row.to in s.volumes.current else ())
     if not missing or not _are_reports_exchanged(s) or peer is None or SETTING not in peer.relied_on:
         s.volumes.moves.pop(row.vm.name, None)
         return True
-    until, target = s.volumes.moves.setdefault(row.vm.name, Instant(now + MOVE_MS)), presence.node_name(s, row.to)
+    until = s.volumes.moves.setdefault(row.vm.name, Instant(now + MOVE_MS))
+    target = presence.node_name(s, row.to)
     whys = [f"{volume} cannot be activated on {target}: {why}" for volume, why in report.failed if volume in missing]
     whys += [each.why for each in blocking_nodes(s, row) if each.lasting or now >= until]
     if whys or now >= until:
         instance.move.record_refusal(row, whys[0] if whys else f"{target} has not activated {min(missing)}")
-        s.instances.turn += 1
     return False
 
 
@@ -143,7 +146,8 @@ def on_start_asked(s: VmsScope, event: StartAsked, now: Instant) -> None:
 
 def reconcile_volumes(s: VmsScope, young: bool, now: Instant) -> None:
     """Begin the next change or listing of the volumes, and send the report. `young`: a new daemon waits for its first lease."""
-    volumes, ledger = s.volumes, s.replica.ledger
+    volumes = s.volumes
+    ledger = s.replica.ledger
     if s.role.acting:
         _demand_proofs(s)
     if not s.config.vms.activation or s.mode in (Mode.LEFT, Mode.BROKEN):
@@ -173,7 +177,9 @@ def _needs_volumes_here(s: VmsScope, row: Placed) -> bool:
 
 def _prepare_next_action(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVolumes | None:
     """Return the next action, and record it as in flight."""
-    volumes, on, off = s.volumes, set[str](), set[str]()
+    volumes = s.volumes
+    on = set[str]()
+    off = set[str]()
     if volumes.active is not None:
         on = _volumes_to_activate(s, rows, volumes.active) if leased else set()
         off = _volumes_to_deactivate(s, rows, volumes.active | volumes.coming)
@@ -196,22 +202,26 @@ def _volumes_to_activate(s: VmsScope, rows: list[Placed], active: frozenset[str]
 
 def _volumes_to_deactivate(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the active volumes that belong to managed VMs, and that no VM needs here."""
-    ledger, volumes = s.replica.ledger, s.volumes
-    if volumes.listed.update_if_changed(s.replica.version):
-        volumes.managed = frozenset(each for row in ledger.placements.values() for each in volumes_of(row.vm))
+    ledger = s.replica.ledger
     there = [each.vm for each in s.instances.vms.values() if each.may_exist]
     unsure = [] if s.instances.known else list(ledger.placements_on(s.me))
     kept = {each for vm in (*there, *(row.vm for row in (*rows, *unsure))) for each in volumes_of(vm)}
-    return set(active & volumes.managed) - kept
+    unused = active - kept
+    if not unused:
+        return set()
+    return {each for row in ledger.placements.values() for each in volumes_of(row.vm)} & unused
 
 
 def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record the listing that ends each action. Without a listing, a volume that was being activated may be active."""
-    volumes, asked = s.volumes, s.volumes.asked
+    volumes = s.volumes
+    asked = s.volumes.asked
     assert asked is not None  # only one action is in flight, so the ticket is never stale
-    errors, failed = dict(outcome.facts), {*asked.activate, *asked.deactivate}
+    errors = dict(outcome.facts)
+    failed = {*asked.activate, *asked.deactivate}
     if outcome.result is Result.DONE:
-        volumes.active, volumes.coming = frozenset(value for key, value in outcome.facts if key == ACTIVE), frozenset()
+        volumes.active = frozenset(value for key, value in outcome.facts if key == ACTIVE)
+        volumes.coming = frozenset()
         failed = (set(asked.activate) - volumes.active) | volumes.active.intersection(asked.deactivate)
         s.out.told.pop("volumes", None)
     else:
@@ -219,8 +229,8 @@ def on_set_volumes_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: 
     volumes.failed = {each: (errors.get(each) or outcome.why or "the hook had no effect")[:WHY_MOST] for each in sorted(failed)}
     _log_volume_changes(s, "activate", asked.activate)
     _log_volume_changes(s, "deactivate", asked.deactivate)
-    volumes.asked, volumes.look_at = None, Instant(now + (RETRY_MS if failed or outcome.why else LOOK_MS))
-    s.instances.turn += 1
+    volumes.asked = None
+    volumes.look_at = Instant(now + (RETRY_MS if failed or outcome.why else LOOK_MS))
     return True
 
 
@@ -273,7 +283,6 @@ def on_report_delivered(s: VmsScope, sender: NodeId, report: VolumeReport) -> No
     """Record a member's report."""
     s.volumes.reports[sender] = report
     s.volumes.current.add(sender)
-    s.instances.turn += 1
 
 
 def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
@@ -283,7 +292,8 @@ def on_view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
         volumes.reports.clear()
     others = {node for node, peer in fact.formed.peers.items() if SETTING not in peer.relied_on}
     volumes.reports = {node: each for node, each in volumes.reports.items() if node not in others}
-    volumes.current, volumes.told = set(), None
+    volumes.current = set()
+    volumes.told = None
 
 
 def on_messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:

@@ -51,7 +51,6 @@ def track_boot(s: VmsScope, instance: Instance, now: Instant) -> None:
         boot.since = now
     if instance.has_agent or any(now >= at for at in recheck_times(s, instance)):
         instance.boot = None
-        s.instances.turn += 1
 
 
 def recheck_times(s: VmsScope, instance: Instance) -> list[Instant]:

@@ -22,20 +22,20 @@ off. The last node of a cluster that shuts down has no instance, and stops its w
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import admission
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Maintenance
-from corolistener.core.placement import closed
+from corolistener.core.placement import eligibility
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceRequest
-from corolistener.core.vms import rogues, unlisted
-from corolistener.core.vms.belongings import standing
+from corolistener.core.vms import lease_exemption, rogues
+from corolistener.core.vms.belongings import copy_status
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
@@ -92,7 +92,8 @@ def advance_graceful_leave(s: VmsScope, now: Instant) -> None:
         return
     if s.departure.halting:
         return
-    maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
+    maintenance = s.replica.ledger.maintenance.get(s.me)
+    drain = s.config.vms.on_shutdown is OnShutdown.MIGRATE
     if now >= s.departure.ask_at and (maintenance is None or (drain and not _drains_at_once(s, maintenance))):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
         s.out.emit(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
@@ -112,7 +113,7 @@ def _awaits_resync(s: VmsScope, now: Instant) -> bool:
     until = s.departure.resync_until
     if until is None or now >= until or not (s.departure.host_stops or s.instances.any):
         return False
-    return knowledge.is_resync_source(s, s.me) and not _other_leaving_members(s)
+    return mirror_state.is_resync_source(s, s.me) and not _other_leaving_members(s)
 
 
 def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:
@@ -131,7 +132,7 @@ def must_empty_node(s: VmsScope, now: Instant) -> bool:
     moving = (
         member_reports.has_incoming_vm(s, s.me)
         or _is_migrating_vm_away(s, now)
-        or standing.is_last_copy_pending(s)
+        or copy_status.is_last_copy_pending(s)
         or _awaits_resync(s, now)
     )
     some = moving or any(instance.state is not None or instance.doubt or instance.may_run_by_operation for instance in ours)
@@ -212,13 +213,16 @@ def possible_targets(s: VmsScope) -> set[NodeId]:
     """Return the hosts that are not in maintenance. A node that is rebooting counts too, and one whose libvirt is away."""
     since = (s.departure.emptying or 0) - REBOOT_MS
     rebooting = (node for node, at in s.group.rebooting.items() if at > since)
-    hosts = (node for node in s.group.present if s.group.peers[node].capacity is not None or closed.is_libvirt_silent(s, node))
+    hosts = (
+        node for node in s.group.present if s.group.peers[node].capacity is not None or eligibility.is_libvirt_silent(s, node)
+    )
     return {node for node in (*hosts, *rebooting) if _is_open_for_vms(s, node)}
 
 
 def _is_open_for_vms(s: VmsScope, node: NodeId) -> bool:
     """Return whether a node is not in maintenance, or only for the leave of a daemon that has ended."""
-    row, peer = s.replica.ledger.maintenance.get(node), s.group.peers.get(node)
+    row = s.replica.ledger.maintenance.get(node)
+    peer = s.group.peers.get(node)
     return row is None or (bool(row.incarnation) and (peer is None or peer.incarnation != row.incarnation))
 
 
@@ -227,7 +231,8 @@ def has_reported_vms_at_rest(s: VmsScope) -> bool:
 
     A foreign instance is ignored and may keep running, even if it has the same name as a VM in the ledger.
     """
-    told, rows = s.instances.told, s.replica.ledger
+    told = s.instances.told
+    rows = s.replica.ledger
     if not s.config.vms.hypervisor or s.me not in s.group.peers or not s.group.joined:
         return True
     foreign = {name for name, instance in s.instances.vms.items() if instance.foreign}
@@ -244,7 +249,7 @@ def awaits_adoption(s: VmsScope, now: Instant) -> bool:
     if (
         not s.quorate
         or s.replica.ledger.panic is not None
-        or not unlisted.are_new_vms_reported(s)
+        or not lease_exemption.are_new_vms_reported(s)
         or len(s.group.ring_nodes) < 2
     ):
         return False
@@ -267,11 +272,15 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
         return False
     if (latest := _latest_end_after_resync(s)) is not None and now >= latest:
         return False
-    leaving, peers = _other_leaving_members(s), s.group.peers
+    leaving = _other_leaving_members(s)
+    peers = s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.is_reached_by(rest)
-    s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
+    if stays:
+        s.departure.staying = s.departure.staying if s.departure.staying is not None else now
+    else:
+        s.departure.staying = None
     return stays
 
 

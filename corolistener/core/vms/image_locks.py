@@ -97,7 +97,8 @@ def excuse_start_failed_on_lock(s: VmsScope, instance: Instance, outcome: Outcom
 
 def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
     """Follow which lost nodes may hold locks, and have the storage hook end them. No start waits for the hook."""
-    locks, ledger = s.locks, s.replica.ledger
+    locks = s.locks
+    ledger = s.replica.ledger
     if not (s.config.vms.lock_ms or s.config.vms.releases or locks.holders):
         return
     _track_lock_holders(s, now)
@@ -110,7 +111,8 @@ def track_and_free_lost_locks(s: VmsScope, now: Instant) -> None:
 
 
 def _track_lock_holders(s: VmsScope, now: Instant) -> None:
-    locks, ledger = s.locks, s.replica.ledger
+    locks = s.locks
+    ledger = s.replica.ledger
     for node in ledger.nodes_with_vms():
         if not presence.is_present(s, node):
             locks.holders.update((row.vm.name, node) for row in ledger.placements_on(node) if row.on)
@@ -136,7 +138,8 @@ def _runs_on_its_node(s: VmsScope, row: Placed) -> bool:
 
 def _request_lock_release(s: VmsScope, now: Instant) -> None:
     """Ask once for each VM that has come to this node. Cancel that if its reason ends, such as by the node's return."""
-    locks, rows = s.locks, s.replica.ledger.placements
+    locks = s.locks
+    rows = s.replica.ledger.placements
     free = admission.may_run_vms(s, now) and s.replica.ledger.panic is None
     due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release_lock(s, rows[name], node))
     if due - locks.asked or (locks.ticket is not None and locks.asked - due):

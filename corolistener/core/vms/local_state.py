@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.memo import LastSeen, Memo
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.migration.belongings import Copies
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Version
@@ -20,7 +20,7 @@ from corolistener.core.protocol.actions import (
     SaveCopy,
     SetVolumes,
 )
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.core.protocol.messages import VolumeReport
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -129,7 +129,6 @@ class Leaving:
     """The VMs that cannot migrate away from this leaving node, each with the time since when that is so."""
     unready_hosts: set[NodeId] = field(default_factory=set)
     """The possible targets that have been away, or have had a fault, during this leave."""
-    planned: Memo = field(default_factory=Memo)
 
     def must_shut_down_guest(self, instance: Instance) -> bool:
         """Return whether this guest must be shut down for that reason. That needs no lease."""
@@ -144,7 +143,6 @@ class Volumes:
     - `coming`: the volumes whose activation has begun since that listing.
     - `failed`: the volumes whose last change has failed, each with the reason.
     - `asked`: the action in flight. `look_at`: when the next one is due even if nothing changes.
-    - `managed`: the volumes of the VMs in the ledger, for the version in `listed`.
     - `claims`: the VMs that a user is starting here, each with the time until which its volumes are kept.
     - `moves`: the VMs whose migration waits for the target's volumes, each with the end of the wait.
     - `reports`: the last report of each node, also of lost nodes. `current`: the nodes that have reported in this view.
@@ -156,8 +154,6 @@ class Volumes:
     failed: dict[str, str] = field(default_factory=dict)
     asked: SetVolumes | None = None
     look_at: Instant = Instant(0)
-    managed: frozenset[str] = frozenset()
-    listed: Memo = field(default_factory=Memo)
     claims: dict[VmName, Instant] = field(default_factory=dict)
     moves: dict[VmName, Instant] = field(default_factory=dict)
     reports: dict[NodeId, VolumeReport] = field(default_factory=dict)
@@ -252,7 +248,6 @@ class Shelf:
     """The copies that this node must store, each with the node that has made it. `failed` has the times of the retries."""
 
     wanted: dict[Key, NodeId] = field(default_factory=dict)
-    listed: Memo = field(default_factory=Memo)
     stored: set[Key] = field(default_factory=set)
     fetching: dict[Key, FetchCopy] = field(default_factory=dict)
     failed: dict[Key, Instant] = field(default_factory=dict)
@@ -264,7 +259,6 @@ class Belongings:
 
     - `found`: the UUIDs of the VMs for which the hypervisor has found belongings here.
     - `snapshots`: for each instance with snapshots, why it cannot migrate without a copy.
-    - `verdicts`: what the reports and the operations of instances last depended on.
     - `placed`: the VMs that the ledger last had on this node, by UUID. `departed`: those that have left, until cleared.
     - `abroad`: the VMs with a copy that are not at rest on this node.
     - `forgotten`: those of them that have left the ledger, until cleared.
@@ -277,9 +271,7 @@ class Belongings:
     found: set[str] = field(default_factory=set)
     snapshots: dict[VmName, str] = field(default_factory=dict)
     report: Copies = field(default_factory=Copies)
-    verdicts: LastSeen = field(default_factory=lambda: LastSeen(()))
     placed: dict[str, Vm] = field(default_factory=dict)
-    listed: Memo = field(default_factory=Memo)
     departed: dict[str, Vm] = field(default_factory=dict)
     abroad: dict[str, Vm] = field(default_factory=dict)
     forgotten: dict[str, Vm] = field(default_factory=dict)

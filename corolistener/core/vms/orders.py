@@ -15,7 +15,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Placed, Relocation
 from corolistener.core.model.wish import Goal, Wish
-from corolistener.core.vms import written
+from corolistener.core.vms import definition_reports
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 
@@ -40,9 +40,8 @@ def apply_committed_wish(s: VmsScope, instance: Instance, row: Placed) -> None:
     wish = wishes.wish_of(s, row)
     if wish is None or row.node != s.me:
         return
-    if instance.ended and not written.has_current_saved_memory(s.instances, row, s.me):
+    if instance.ended and not definition_reports.has_current_saved_memory(s.instances, row, s.me):
         instance.ended = False
-        s.instances.turn += 1
         if wish.goal is Goal.STOP:  # the master may be dropping the wish just now, and the VM must stay off then too
             s.instances.stopped_in[row.vm.name] = row.vm.uuid, row.generation
     if wish.goal is Goal.RUN and instance.pause.cause in (Pause.USER, Pause.ASLEEP) and not instance.pause.woken:

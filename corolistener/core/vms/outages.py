@@ -17,7 +17,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import storage
 from corolistener.core.protocol.events import StoragesChanged
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import mirrored
+from corolistener.core.vms import mirror_access
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
@@ -32,7 +32,8 @@ def on_storages_changed(s: VmsScope, event: StoragesChanged) -> None:
     """Record which storages have failed their test on this node, and which are slow or nearly full."""
     for name in sorted(set(event.slow).difference(s.storages.slow)):
         s.out.log(NoteCode.STORAGE_SLOW, storage=name)
-    s.storages.tested, s.storages.slow = event.failed, event.slow
+    s.storages.tested = event.failed
+    s.storages.slow = event.slow
     for name in sorted(set(event.full).difference(s.storages.full)):
         s.out.log(NoteCode.STORAGE_FULL, storage=name)
     s.storages.full = event.full
@@ -40,7 +41,7 @@ def on_storages_changed(s: VmsScope, event: StoragesChanged) -> None:
 
 def detected_failures(s: VmsScope) -> tuple[StorageFailure, ...]:
     """Return the failures that the tests have found, and those of mirrors."""
-    return (*s.storages.tested, *mirrored.storage_failures(s))
+    return (*s.storages.tested, *mirror_access.storage_failures(s))
 
 
 def _all_local_failures(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:
@@ -68,7 +69,6 @@ def _apply_failure_changes(s: VmsScope, failed: tuple[StorageFailure, ...], now:
             instance.pause.set_trouble_count(0)
             instance.failures.delay_next_run(Instant(0))
     s.storages.failed = failed
-    s.instances.turn += 1
 
 
 def track_storage_failures(s: VmsScope, now: Instant) -> None:

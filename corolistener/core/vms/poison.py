@@ -26,7 +26,8 @@ def obey_request(s: VmsScope, now: Instant) -> None:
     """Give the promise if the master asks for it, and end it when this node is admitted again."""
     if s.config.disk is None and not s.disk.promise.token:
         return
-    promise, leased = s.disk.promise, s.lease.is_valid(now)
+    promise = s.disk.promise
+    leased = s.lease.is_valid(now)
     promise.update_standing(leased, leased and admission.is_admitted(s, replication.committed_index(s)), s.quorate, now)
     mail = s.disk.mail.get(s.me)
     if mail is None or (promise.since is not None and promise.token == mail.token):
@@ -60,7 +61,9 @@ def is_request_current(s: VmsScope, mail: Mail, now: Instant) -> bool:
     """Return True if the request is not from an earlier absence of this node, and its sender lives and has a lease."""
     if not beats.is_cell_fresh(s, mail.by, now):
         return False
-    sender, mine, its = s.disk.cells.get(mail.by), s.replica.version, mail.ledger
+    sender = s.disk.cells.get(mail.by)
+    mine = s.replica.version
+    its = mail.ledger
     going_on = sender is not None and sender.incarnation == mail.incarnation and sender.leased and sender.quorate
     return going_on and mail.cluster == beats.cluster_id(s) and (mine.seq, mine.term) <= (its.seq, its.term)
 

@@ -25,7 +25,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Listed, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import brought, pauses
+from corolistener.core.vms import immigration, pauses
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
@@ -43,27 +43,25 @@ def classify_instances(s: VmsScope, sure: bool, only: Iterable[VmName] | None = 
     upto = replication.committed_index(s)
     for name in s.instances.vms if only is None else s.instances.vms.keys() & only:
         instance = s.instances.vms[name]
-        was_foreign = instance.foreign
         _update_foreign_flag(s, name, instance, sure)
-        s.instances.turn += was_foreign and not instance.foreign
         if name in s.instances.replaced:
             _untrack_replaced_vm(s, name, instance)
         row = s.replica.ledger.row_of(instance.vm)
         instance.fresh = fresh_memory_generation(s, instance, row)
-        brought.detect_migration_from_outside(s, instance, row)
+        immigration.detect_migration_from_outside(s, instance, row)
         if sure and is_unclaimed_by_cluster(s, instance, row) and replication.is_committed(s, name, upto):
-            s.instances.turn += pauses.attribute_unclaimed_pause(instance)
+            pauses.attribute_unclaimed_pause(instance)
 
 
 def _untrack_replaced_vm(s: VmsScope, name: VmName, instance: Instance) -> None:
     """Stop tracking a VM that a user replaced, if the VM need no longer run here, or if `instance` is that VM again."""
-    row, uuid = s.replica.ledger.placements.get(name), s.instances.replaced[name]
+    row = s.replica.ledger.placements.get(name)
+    uuid = s.instances.replaced[name]
     if row is not None and row.on and s.me in row.holders and row.vm.matches_uuid(uuid):
         if not instance.vm.matches_uuid(uuid):
             return
         instance.ended = instance.state is None
     del s.instances.replaced[name]
-    s.instances.turn += 1
 
 
 def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bool) -> None:
@@ -72,7 +70,8 @@ def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bo
     A generation label shows that the cluster has managed the instance. Such an instance becomes foreign only after its VM was
     removed from the ledger and that removal is committed. Until then, another node may still start the VM.
     """
-    ledger, upto = s.replica.ledger, replication.committed_index(s)
+    ledger = s.replica.ledger
+    upto = replication.committed_index(s)
     row = ledger.placements.get(name)
     if row is not None and instance.state is None and not row.vm.matches_uuid(instance.vm.uuid):
         instance.reuse_for_vm(row.vm)
@@ -88,7 +87,8 @@ def _update_foreign_flag(s: VmsScope, name: VmName, instance: Instance, sure: bo
 
 def on_definitions_listed(s: VmsScope, event: Listed) -> None:
     """Record the hypervisor's complete lists of defined VMs and of VMs with saved memory."""
-    s.instances.defined, s.instances.saved = dict(event.defined), dict(event.saved)
+    s.instances.defined = dict(event.defined)
+    s.instances.saved = dict(event.saved)
     s.instances.written = {each.vm.name: each for each in event.written}
     s.instances.undefined -= s.instances.defined.keys()
 
@@ -99,12 +99,13 @@ def on_definition_seen(s: VmsScope, event: DefinitionSeen) -> None:
     If the definition of a VM that is placed on this node disappears, a user must have removed it, because this daemon never
     removes such a definition.
     """
-    name, uuid, saved = event.name, event.uuid, event.saved
+    name = event.name
+    uuid = event.uuid
+    saved = event.saved
     instances = s.instances
     instances.written.update({name: event.written}) if event.written is not None else instances.written.pop(name, None)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
     was = instances.defined.pop(name, "")
-    instances.turn += 1
     if uuid:
         instances.defined[name] = uuid
         instances.undefined.discard(name)
@@ -185,7 +186,8 @@ def is_new_rogue(s: VmsScope, instance: Instance, row: Placed, other: Report | N
         return True
     if not row.to or instance.ticket is not None or other is None:
         return False
-    mine, theirs = instance.generation == row.generation, other.generation == row.generation
+    mine = instance.generation == row.generation
+    theirs = other.generation == row.generation
     if other.state is not VmState.RUNNING:  # a migrated instance keeps its generation label
         return other.state is None and s.me == row.to and theirs and not mine
     return not mine if mine is not theirs else s.me == row.node
@@ -203,5 +205,4 @@ def _is_being_started_by_user(instance: Instance) -> bool:
 def mark_as_rogue(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Mark the instance as rogue, and report that to the other members."""
     instance.rogue = True
-    s.instances.turn += 1
     s.out.log(NoteCode.VM_ROGUE, vm=instance.vm.name, belongs=row.node)

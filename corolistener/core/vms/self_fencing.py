@@ -65,7 +65,8 @@ def _fence_times_of_stuck_vms(s: VmsScope) -> dict[VmName, Instant]:
 
 def why_cannot_self_fence(s: VmsScope, node: NodeId) -> str:
     """Return why a member cannot have itself fenced; '' if it can."""
-    others, accepted = [each for each in s.group.present if each != node], proofs.accepted_kinds(s, node)
+    others = [each for each in s.group.present if each != node]
+    accepted = proofs.accepted_kinds(s, node)
     if s.replica.ledger.panic is not None:
         return arming.halt_reason_and_remedy(s.replica.ledger.panic)[0]
     if not _would_have_quorum(s, others):
@@ -90,7 +91,8 @@ def _would_have_quorum(s: VmsScope, others: Collection[NodeId]) -> bool:
 
 def _request_or_end_drain(s: VmsScope, now: Instant) -> None:
     """Ask for a drain while the fence is pending, and end that drain afterwards. A new daemon process ends it too."""
-    by, wanted = f"node {s.me} (storage failure)", s.storages.fencing_since is not None
+    by = f"node {s.me} (storage failure)"
+    wanted = s.storages.fencing_since is not None
     found = s.replica.ledger.maintenance.get(s.me)
     asks = (found is None or not found.drained) if wanted else (found is not None and found.by == by)
     if not asks or not s.lease.is_valid(now) or s.departure.emptying is not None:
@@ -123,12 +125,14 @@ def _has_no_vm_left_to_move(s: VmsScope) -> bool:
 
 def _stay_aside_or_rejoin(s: VmsScope, since: Instant, now: Instant) -> None:
     """Stay out of the view until the node is reset. Rejoin if that is no longer needed, or cannot happen."""
-    mine, others = s.storages, {*s.group.present, *s.group.pending} - {s.me}
+    mine = s.storages
+    others = {*s.group.present, *s.group.pending} - {s.me}
     needed = any(each.killed_at is not None for each in s.instances.vms.values())
     s.standing.set_out_of_view(needed and _would_have_quorum(s, others) and now < since + ASIDE_MS)
     if not s.standing.aside:
         mine.aside_since = mine.fencing_since = None
-        mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
+        delay_ms = ASIDE_MS if now >= since + ASIDE_MS else 0
+        mine.retry_at = Instant(now + delay_ms)
         mine.declared.clear()
     elif s.me in s.group.peers and mine.declared.update_if_changed(AbsenceKey(ring=s.group.ring, epoch=s.group.epoch)):
         s.out.emit(Multicast(Absent(s.group.ring, s.me)))

@@ -95,7 +95,6 @@ def _give_up_shutdown(s: VmsScope, instance: Instance, shutdown: Shutdown, now: 
     shutdown.unheeded = _why_guest_is_not_down(s, instance, now)
     shutdown.unheeded_at = s.replica.version
     call_off_shutdown(s, instance, now)
-    s.instances.turn += 1
     s.out.log(NoteCode.VM_NOT_SHUT_DOWN, vm=instance.vm.name, why=shutdown.unheeded)
 
 
@@ -154,7 +153,6 @@ def _run_shutdown_timer(s: VmsScope, instance: Instance, row: Placed | None, lea
         since = now
         instance.shutdown = Shutdown(since=now)
         s.instances.forced.pop(instance.vm.name, None)
-        s.instances.turn += 1
     extra_ms = 0
     if leaves:
         extra_ms = (s.departure.emptying or since) - since
@@ -178,7 +176,6 @@ def call_off_shutdown(s: VmsScope, instance: Instance, now: Instant, cancelled: 
     over = age_ms >= s.config.vms.shutdown_ms or (cancelled and instance.state is not VmState.RUNNING)
     if over and not shutdown.lapsed:
         shutdown.lapsed = True
-        s.instances.turn += 1
 
 
 def record_power_cut(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> None:

@@ -8,8 +8,8 @@ from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds
 from corolistener.core.protocol import commands
-from corolistener.core.vms import activation, emigration, mirrored, user_moves
-from corolistener.core.vms.belongings import standing
+from corolistener.core.vms import activation, emigration, mirror_access, user_moves
+from corolistener.core.vms.belongings import copy_status
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
@@ -45,12 +45,12 @@ def reason_not_to_start(
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
             # the start was requested.
             return ""
-        disks = activation.why_volumes_not_ready(s, row) or mirrored.why_mirrors_not_ready(s, row)
+        disks = activation.why_volumes_not_ready(s, row) or mirror_access.why_mirrors_not_ready(s, row)
         if (
             why := _why_may_run_outside(s, row, followed)
             or _why_not_startable_here(s, row, instance, followed)
             or disks
-            or standing.why_files_not_ready(s, row)
+            or copy_status.why_files_not_ready(s, row)
         ):
             return why
     return _why_shared_disk_forbids(s, row, sharing)

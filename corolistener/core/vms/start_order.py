@@ -9,15 +9,16 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation, boots, mirrored, outages
+from corolistener.core.vms import activation, boots, mirror_access, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
 def startable_vm_names(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozenset[VmName]:
     """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
-    rows, instances = s.replica.ledger.placements, s.instances.vms
-    absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
+    rows = s.replica.ledger.placements
+    instances = s.instances.vms
+    absent = {name for name in mine if instances[name].state is None}
     waiting = [rows[name].vm for name in absent if _waits_for_its_turn(s, rows[name])]
     awaited_order = boots.track_awaited_order(s, waiting, now)
     if not any(_is_ready_to_start(s, rows[name], upto) for name in absent):
@@ -54,19 +55,17 @@ def _may_start_out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
     return bool(
-        instance.failures.attempts or instance.failures.crashes or mirrored.why_stalled(s, row)
+        instance.failures.attempts or instance.failures.crashes or mirror_access.why_stalled(s, row)
     ) or activation.is_start_stalled(s, row)
 
 
 def _without_stalled_vms(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
     """Omit the VMs that wait for their storage or their volumes, for an unknown time."""
-    rows, stranded = (
-        s.replica.ledger.placements,
-        {row.vm.name for node in s.group.present for row in storage.stranded_vms(s, node)},
-    )
+    rows = s.replica.ledger.placements
+    stranded = {row.vm.name for node in s.group.present for row in storage.stranded_vms(s, node)}
     names = [name for name in names if name not in stranded] if stranded else names
     if s.mirrors.rows:
-        names = [name for name in names if not mirrored.why_stalled(s, rows[name])]
+        names = [name for name in names if not mirror_access.why_stalled(s, rows[name])]
     return [name for name in names if not activation.is_start_stalled(s, rows[name])] if s.config.vms.activation else names
 
 
@@ -89,7 +88,8 @@ def _waiting_and_starting_vms(s: VmsScope, rows: Mapping[VmName, Placed]) -> tup
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
-    idle, busy = list[Placement](), list[Placement]()
+    idle = list[Placement]()
+    busy = list[Placement]()
     reports = _instance_reports_by_name(rows, inventories)
     for name, row in rows.items():
         if not _should_be_started(s, row) or row.node not in able or (name, row.node) in failing:
@@ -106,7 +106,8 @@ def _instance_reports_by_name(
     rows: Mapping[VmName, Placed], inventories: Mapping[NodeId, Inventory]
 ) -> dict[VmName, Report | None]:
     """Return `_find_instance_report` for the VMs whose name or UUID is in an inventory."""
-    uuids, found = {row.vm.uuid for row in rows.values()}, set[str]()
+    uuids = {row.vm.uuid for row in rows.values()}
+    found = set[str]()
     for said in inventories.values():
         found.update(said.by_name.keys() & rows.keys(), said.by_uuid.keys() & uuids)
     known = (row for name, row in rows.items() if name in found or row.vm.uuid in found)

@@ -15,7 +15,8 @@ Reply = tuple[ExitCode, str]
 """The exit code, and the reason. With SUCCESS, the text is the program's output."""
 OK: Reply = ExitCode.SUCCESS, ""
 GONE: Reply = ExitCode.ABSENT, "the stack is not started"
-LIMIT_MS, SHOWN_MS = 15_000, 5000
+LIMIT_MS = 15_000
+SHOWN_MS = 5000
 """How long a call waits for a commit, and how long a stop waits until the other hosts show it."""
 
 
@@ -70,7 +71,9 @@ def _begin_call(s: XapiScope, event: XapiAsked, stage: HostStage, token: str, no
 def _start_stack(s: XapiScope, pool: Pool | None, session: str, now: Instant) -> None:
     stack = s.xapi
     stack.own = Checkpoint(s.config.boot, pool, stack.own.stage, session, now, stack.own.bound)
-    stack.file, stack.health, stack.joined_at = FileAccess(), XapiHealth(), None
+    stack.file = FileAccess()
+    stack.health = XapiHealth()
+    stack.joined_at = None
     enter_stage(s, HostStage.STARTING)
 
 
@@ -98,7 +101,9 @@ def end_invalidated_stack(s: XapiScope, tell: bool) -> None:
 
 def advance_stage(s: XapiScope, now: Instant) -> None:
     """Make the changes of the stage that no call orders."""
-    stack, file, stage = s.xapi, s.xapi.file.good, s.xapi.own.stage
+    stack = s.xapi
+    file = s.xapi.file.good
+    stage = s.xapi.own.stage
     if stack.own.present and file is not None and file.state is PoolState.INVALID:
         end_invalidated_stack(s, tell=True)
     elif stack.own.bound and stage is not HostStage.FENCING and s.disk.promise.since is not None:
@@ -133,7 +138,11 @@ def _settle_call(s: XapiScope, each: OpenCall, own: Checkpoint, waited_ms: int) 
     """Return the reply to a call, or None while the call must wait."""
     match each.call:
         case XapiCall.START | XapiCall.REJOIN:
-            return OK if own.stage in JOINED else None if own.stage is HostStage.STARTING else s.xapi.failure
+            if own.stage in JOINED:
+                return OK
+            if own.stage is HostStage.STARTING:
+                return None
+            return s.xapi.failure
         case XapiCall.PROPOSE:
             return _settle_master_proposal(s, waited_ms)
         case XapiCall.EXCLUDE:

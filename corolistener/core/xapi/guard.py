@@ -74,14 +74,16 @@ def is_binding_settled(s: XapiScope) -> bool:
 
 def update_binding(s: XapiScope, joins: bool, now: Instant) -> None:
     """Bind or free this host, and tell the lower rooms. `joins`: True if a starting host may enter the liveset."""
-    stack, stage = s.xapi, s.xapi.own.stage
+    stack = s.xapi
+    stage = s.xapi.own.stage
     online = stage is HostStage.ONLINE and not is_daemon_leaving(s)
     stack.wish = (joins and not is_daemon_leaving(s)) or (online and not is_needed_for_majority(s))
     if stack.wish and s.lease.is_valid(now) and rows.is_ledger_committed(s):
         stack.change_checkpoint(bound=True)
     elif not stack.wish and stage is not HostStage.FENCING and _may_unbind(s, online):
         stack.change_checkpoint(bound=False)
-    s.guard.timeout_ms, s.guard.patience_ms = wanted_watchdog_ms(s, stack.pool) if stack.own.present else 0, _xapi_timeout_ms(s)
+    s.guard.timeout_ms = wanted_watchdog_ms(s, stack.pool) if stack.own.present else 0
+    s.guard.patience_ms = _xapi_timeout_ms(s)
     _update_guard_flags(s, online)
     _update_disk_flags(s)
     _update_hosts_needing_proof(s)
@@ -96,16 +98,22 @@ def _may_unbind(s: XapiScope, online: bool) -> bool:
 
 def _update_disk_flags(s: XapiScope) -> None:
     assert s.config.xapi is not None
-    guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
+    guard = s.guard
+    own = s.xapi.own
+    stored = s.xapi.stored or s.xapi.own
     unread = own.stage is HostStage.STARTING and s.xapi.file.good is None  # only the state file says whether it has a disk
     guard.detached = s.config.xapi.shares_disk and (unread or not (own.present and stored.present))
     guard.diskless = s.config.xapi.shares_disk and own.diskless
 
 
 def _update_guard_flags(s: XapiScope, online: bool) -> None:
-    guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
-    guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
-    guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
+    guard = s.guard
+    own = s.xapi.own
+    stored = s.xapi.stored or s.xapi.own
+    guard.bound = own.bound
+    guard.doomed = own.stage is HostStage.FENCING
+    guard.armed = own.bound or guard.doomed or online
+    guard.engaged = own.bound or own.stage in ENGAGED
     speaks = (s.xapi.wish or guard.doomed) and own.bound and stored.bound and not s.watchdog.resting
     s.out.hello = s.out.hello or (guard.mute == speaks and bool(s.watchdog.timeout_ms))
     guard.mute = not speaks
@@ -143,4 +151,5 @@ def _leave_view_and_await_reset(s: XapiScope) -> None:
 
 def on_watchdog_shortened(s: XapiScope, outcome: Outcome) -> None:
     """Record the timeout that the watchdog has accepted."""
-    s.xapi.shortening, s.xapi.short_ms = None, int(dict(outcome.facts).get("timeout_ms", 0))
+    s.xapi.shortening = None
+    s.xapi.short_ms = int(dict(outcome.facts).get("timeout_ms", 0))

@@ -24,17 +24,21 @@ def must_xapi_work(s: XapiScope) -> bool:
 
 def start_check_if_due(s: XapiScope, now: Instant) -> None:
     """Begin the next check or restart if it is due."""
-    health, pool = s.xapi.health, s.xapi.pool
+    health = s.xapi.health
+    pool = s.xapi.pool
     if must_xapi_work(s) and health.ticket is None and now >= health.at:
-        health.ticket, health.began = s.out.new_ticket(Owner.XAPI), now
+        health.ticket = s.out.new_ticket(Owner.XAPI)
+        health.began = now
         within_s = pool.restart_timeout_s if health.restart else pool.check_timeout_s
         s.out.emit(CheckXapi(health.ticket, health.restart, within_s * 1000))
 
 
 def on_check_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     """Take in a result. The first check of a process may fail, because xapi may still be starting."""
-    health, pool = s.xapi.health, s.xapi.pool
-    health.ticket, failed = None, outcome.result in (Result.FAILED, Result.TIMED_OUT)
+    health = s.xapi.health
+    pool = s.xapi.pool
+    health.ticket = None
+    failed = outcome.result in (Result.FAILED, Result.TIMED_OUT)
     if outcome.result is Result.SUPERSEDED:
         _on_check_not_run(s, outcome.why[-ERROR_MOST:])
         return
@@ -44,13 +48,17 @@ def on_check_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
         health.restart = False  # only the check says whether the restart has helped
         health.not_restarted = ""
         return
-    health.latency, health.unchecked = health.latency.with_sample(now - health.began), ""
+    health.latency = health.latency.with_sample(now - health.began)
+    health.unchecked = ""
     if not (failed and health.checked and must_xapi_work(s)):
-        health.checked, health.restarts, health.error = True, 0, health.error * failed
+        health.checked = True
+        health.restarts = 0
+        health.error = health.error * failed
         health.not_restarted = ""
         health.at = Instant(health.began + pool.check_interval_s * 1000)
     elif health.restarts < pool.restart_attempts:
-        health.restart, health.restarts = True, health.restarts + 1
+        health.restart = True
+        health.restarts = health.restarts + 1
         s.out.log(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
     else:
         guard.fence_own_host(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)
@@ -62,6 +70,9 @@ def _on_check_not_run(s: XapiScope, why: str) -> None:
     if health.restart:
         health.not_restarted = why
     else:
-        health.unchecked, health.not_restarted, health.error = why, "", ""
-    health.restart, health.restarts = False, 0
+        health.unchecked = why
+        health.not_restarted = ""
+        health.error = ""
+    health.restart = False
+    health.restarts = 0
     health.at = Instant(health.began + s.xapi.pool.check_interval_s * 1000)

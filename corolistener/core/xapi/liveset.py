@@ -18,7 +18,7 @@ WARNS_AT = 4
 
 
 class HostReportKey(NamedTuple):
-    """Memo key: this host sends its report again when the key changes."""
+    """This host sends its report again when the key changes."""
 
     report: HostReport
     epoch: Epoch
@@ -36,7 +36,9 @@ def send_report_if_changed(s: XapiScope, now: Instant) -> None:
 
 
 def _own_report(s: XapiScope, now: Instant) -> HostReport:
-    stack, own, file = s.xapi, s.xapi.own, s.xapi.file.good
+    stack = s.xapi
+    own = s.xapi.own
+    file = s.xapi.file.good
     starts = own.stage is HostStage.STARTING
     if own.pool is None or (starts and (file is None or file.state is PoolState.INVALID)):
         return HostReport()
@@ -85,7 +87,8 @@ def _is_inherited_state_unknown(s: XapiScope, now: Instant, reports: bool) -> bo
 
 def build_snapshot(s: XapiScope, now: Instant) -> Liveset | None:
     """Return the answer to xapi's query; None if there is none, or if the former one stays."""
-    stack, pool = s.xapi, s.xapi.pool
+    stack = s.xapi
+    pool = s.xapi.pool
     if stack.own.stage is HostStage.STARTING:
         return Liveset()
     if not stack.own.present or _is_inherited_state_unknown(s, now, reports=True):
@@ -105,8 +108,10 @@ def build_snapshot(s: XapiScope, now: Instant) -> Liveset | None:
 
 def _host_entry(s: XapiScope, node: NodeId, report: HostReport | None, now: Instant) -> HostEntry:
     """Return a host's entry. If it is not a member, only its slot shows whether it reaches the state file."""
-    stack, row = s.xapi, s.xapi.committed_row(node)
-    slot, told = (stack.file.good or StateFile()).slot_of(node), report or HostReport()
+    stack = s.xapi
+    row = s.xapi.committed_row(node)
+    slot = (stack.file.good or StateFile()).slot_of(node)
+    told = report or HostReport()
     return HostEntry(
         node,
         live=not row.proof,

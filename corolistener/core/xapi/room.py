@@ -45,7 +45,7 @@ class HostFacts(NamedTuple):
 
 
 class SnapshotKey(NamedTuple):
-    """Memo key: a change is stored at once, and not only after REFRESH_MS."""
+    """A change is stored at once, and not only after REFRESH_MS."""
 
     checkpoint: Checkpoint
     hosts: list[HostFacts] | None
@@ -71,7 +71,8 @@ def _store_checkpoint_if_due(s: XapiScope, now: Instant) -> None:
     )
     due = now >= stack.store_at and (stack.own.present or stack.stored != stack.own)
     if stack.shown.update_if_changed(key) or due:
-        stack.storing, stack.store_at = (s.out.new_ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
+        stack.storing = (s.out.new_ticket(Owner.XAPI), stack.own)
+        stack.store_at = Instant(now + REFRESH_MS)
         s.out.emit(StoreCheckpoint(stack.storing[0], stack.own, shown))
 
 

@@ -119,7 +119,8 @@ def _with_proof(s: XapiScope, node: NodeId, row: HostRow) -> HostRow:
 
 def why_host_is_dead(s: XapiScope, node: NodeId, row: HostRow) -> str:
     """Return why the host of this row runs nothing, or ''."""
-    known, proven = s.replica.ledger.known.get(node), s.replica.ledger.proof_about(node)
+    known = s.replica.ledger.known.get(node)
+    proven = s.replica.ledger.proof_about(node)
     if known is not None and row.boot not in ("", known.boot):
         return REBOOT
     counts = proven is not None and proven.kind is not ProofKind.SUSPEND and not presence.is_present(s, node)

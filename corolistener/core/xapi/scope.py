@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from corolistener.core.model.memo import LastSeen
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.xapi import Checkpoint, ExitCode, HostRow, HostSlot, Latency, Pool, StateFile, XapiCall
 from corolistener.core.protocol.messages import HostReport
 from corolistener.core.recovery.scope import RecoveryScope

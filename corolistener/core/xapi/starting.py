@@ -17,7 +17,7 @@ A host that joins loses its exclusion.
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter
 from corolistener.core.model.xapi import ENGAGED, JOINED, ExitCode, HostStage, Pool, PoolState
-from corolistener.core.vms.watchdog import retiming
+from corolistener.core.vms.watchdog import timeout_changes
 from corolistener.core.xapi import guard, rows, state_file
 from corolistener.core.xapi.scope import XapiScope
 from corolistener.ids import Instant
@@ -32,7 +32,8 @@ ARBITER_MS = 10_000
 def why_host_unfit(s: XapiScope, pool: Pool) -> Refusal | None:
     """Return why this host cannot keep the promises of this xhad.conf, or None."""
     assert s.config.xapi is not None
-    lease_ms, watchdog_ms = s.config.timing.lease_ms, s.watchdog.timeout_ms
+    lease_ms = s.config.timing.lease_ms
+    watchdog_ms = s.watchdog.timeout_ms
     if lease_ms >= pool.heartbeat_timeout_s * 1000:
         lease = f"the lease of {lease_ms} ms (corosync's token + consensus + delivery)"
         return ExitCode.INVALID_CONFIG, f"HeartbeatTimeout {pool.heartbeat_timeout_s} s must be longer than {lease}"
@@ -62,7 +63,8 @@ def is_barred_by_exclusion(s: XapiScope) -> bool:
 
 def may_join_liveset(s: XapiScope, now: Instant) -> bool:
     """Return whether this starting host may enter the liveset."""
-    own, pool = s.xapi.own, s.xapi.pool
+    own = s.xapi.own
+    pool = s.xapi.pool
     if own.stage is not HostStage.STARTING:
         return False
     if s.has_row or not state_file.is_accessible(s):
@@ -82,7 +84,7 @@ def check_online(s: XapiScope, now: Instant) -> bool:
     ties = tie_break.is_arbiter_wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.why_not_ready_for_split(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    armed = stack.own.bound and guard.is_binding_settled(s) and not retiming.needs_new_timeout(s)
+    armed = stack.own.bound and guard.is_binding_settled(s) and not timeout_changes.needs_new_timeout(s)
     return stack.file.written and armed and s.lease.is_valid(now) and is_shown_by_all_as(s, True)
 
 
@@ -95,7 +97,8 @@ def is_shown_by_all_as(s: XapiScope, live: bool) -> bool:
 
 def why_start_failed(s: XapiScope, now: Instant) -> Refusal | None:
     """Return why the start has failed, or None."""
-    file, mine = s.xapi.file, rows.ledger_host_rows(s).get(s.me)
+    file = s.xapi.file
+    mine = rows.ledger_host_rows(s).get(s.me)
     if file.why:
         other = file.found is not None and file.found.state is not None
         return ExitCode.OTHER_GENERATION if other else ExitCode.NO_STATE_FILE, f"{s.xapi.pool.state_file}: {file.why}"
@@ -105,7 +108,8 @@ def why_start_failed(s: XapiScope, now: Instant) -> Refusal | None:
 
 
 def _timeout_failure(s: XapiScope, now: Instant) -> Refusal | None:
-    own, pool = s.xapi.own, s.xapi.pool
+    own = s.xapi.own
+    pool = s.xapi.pool
     under_way = own.bound or (s.xapi.file.good is None) or (s.quorate and may_join_liveset(s, now))
     if now < own.since + (pool.enable_join_s if is_ha_being_enabled(s) else pool.boot_join_s) * 1000 + LATE_MS * under_way:
         return None

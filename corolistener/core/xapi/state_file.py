@@ -15,15 +15,20 @@ LATE_INTERVALS = 3
 
 def start_access_if_due(s: XapiScope, now: Instant) -> None:
     """Begin the next access if it is due. A host writes only when it has joined, so until then its exclusion stays."""
-    stack, file, pool = s.xapi, s.xapi.file, s.xapi.pool
+    stack = s.xapi
+    file = s.xapi.file
+    pool = s.xapi.pool
     attached = stack.stored is not None and stack.stored.session == stack.own.session
     if not (stack.own.present and attached) or file.ticket is not None or now < file.at:
         return
     starting = stack.own.stage is HostStage.STARTING
-    file.ticket, file.began = s.out.new_ticket(Owner.XAPI), now
-    file.at, file.writing = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000)), None
+    file.ticket = s.out.new_ticket(Owner.XAPI)
+    file.began = now
+    file.at = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000))
+    file.writing = None
     if file.good is not None and s.has_row:
-        formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.committed_row(s.me).master)
+        formed = starting or file.good.state is PoolState.ACTIVE
+        master = bool(stack.committed_row(s.me).master)
         sequence = file.good.slot_of(s.me).sequence + 1
         file.writing = HostSlot(
             s.me, sequence, formed, stack.own.excluding, master, s.group.present, hosts_with_changing_slots(s, now)
@@ -34,8 +39,10 @@ def start_access_if_due(s: XapiScope, now: Instant) -> None:
 
 def on_access_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     """Take in the result of an access."""
-    file, found = s.xapi.file, outcome.state_file
-    file.ticket, file.found = None, found
+    file = s.xapi.file
+    found = outcome.state_file
+    file.ticket = None
+    file.found = found
     before, file.why = file.why, _why_access_failed(s, outcome)
     if file.why and not before:
         s.out.log(NoteCode.XAPI_STATE_FILE_LOST, why=file.why)
@@ -46,7 +53,8 @@ def on_access_finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
     for slot in found.slots:
         if file.good is not None and slot.sequence != file.good.slot_of(slot.node).sequence:
             file.moved[slot.node] = now
-    file.good, file.latency = found, file.latency.with_sample(now - file.began)
+    file.good = found
+    file.latency = file.latency.with_sample(now - file.began)
     file.written = file.written or file.writing is not None
     s.xapi.change_checkpoint(diskless=found.diskless)
 

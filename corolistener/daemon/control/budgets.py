@@ -53,7 +53,8 @@ PIECE_COST = 200
 NOTE_S = 10.0
 """Minimum seconds between two log lines with the same code, for each class of clients. Suppressed lines are counted, and the
 next line shows the count."""
-SNAPSHOT_S, SNAPSHOTS_MOST = 1.0, 32
+SNAPSHOT_S = 1.0
+SNAPSHOTS_MOST = 32
 
 
 class Client(Protocol):
@@ -77,7 +78,8 @@ class Budget:
     """
 
     def __init__(self, limits: Limits, note: Callable[[str, dict[str, str]], None]) -> None:
-        self.limits, self._note = limits, note
+        self.limits = limits
+        self._note = note
         self.turns = Turns(limits.share)
         self.held = 0
         self._here: dict[Client, None] = {}
@@ -158,7 +160,8 @@ class Snapshots:
 
     async def get_or_compute(self, verb: str, args: Frame, make: Callable[[], Awaitable[bytes]]) -> bytes:
         """Return the result of `make`, from the cache if possible. Exceptions from `make` reach the caller."""
-        key, now = (verb, json.dumps(args, sort_keys=True)), time.monotonic()
+        key = (verb, json.dumps(args, sort_keys=True))
+        now = time.monotonic()
         self._kept = {each: kept for each, kept in self._kept.items() if now < kept[0] + SNAPSHOT_S}
         if key in self._kept:
             return self._kept[key][1]

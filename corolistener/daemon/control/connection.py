@@ -55,9 +55,13 @@ class Connection:
     def __init__(
         self, own: socket.socket, peer: Peer, budget: Budget, sessions: Sessions, answer: Callable[[Request], Awaitable[bytes]]
     ) -> None:
-        self._socket, self._budget, self._sessions, self._answer = own, budget, sessions, answer
+        self._socket = own
+        self._budget = budget
+        self._sessions = sessions
+        self._answer = answer
         self._loop = asyncio.get_running_loop()
-        self.uid, self.session = peer.uid, Session(peer, self._push_event, self._schedule_time_slice)
+        self.uid = peer.uid
+        self.session = Session(peer, self._push_event, self._schedule_time_slice)
         self._decoder = Decoder(budget.limits.frame)
         self._tasks: dict[asyncio.Task[None], int] = {}
         """Maps the task of each pending request to the request id."""
@@ -235,7 +239,8 @@ class Connection:
             pass
         # The client has disconnected; keep reading, because the client's last messages may still be in the socket.
         except OSError:
-            self._gone, self._offset = True, self._unsent_bytes
+            self._gone = True
+            self._offset = self._unsent_bytes
         while self._unsent and self._offset >= len(self._unsent[0].data):
             self._offset -= len(self._unsent[0].data)
             self._count_unsent_piece(self._unsent.popleft(), -1)
@@ -246,7 +251,8 @@ class Connection:
             self._warned = False
 
     def _on_writable(self) -> None:
-        self._blocked, self._ignored = False, 0
+        self._blocked = False
+        self._ignored = 0
         self._loop.remove_writer(self._socket.fileno())
         self._budget.mark_active(self)
         self._schedule_time_slice()

@@ -27,7 +27,8 @@ from corolistener.wire.control.arguments import format_for_error, validate_argum
 from corolistener.wire.control.frames import ADMIN, CLIENT, compact_json, encode
 
 BACKLOG = 128
-ACCEPT_REST_S, ACCEPT_FAILED_S = 0.002, 1.0
+ACCEPT_REST_S = 0.002
+ACCEPT_FAILED_S = 1.0
 """Pauses of the accept loop, in seconds.
 
 - ACCEPT_REST_S: the minimum pause after accepting a connection on the client socket. Pausing limits a flood of connections to a
@@ -55,7 +56,9 @@ class ControlServer:
 
     def __init__(self, run_dir: str, group: str, note: Callable[[str, Mapping[str, str]], None]) -> None:
         """Raises ConfigError if the Unix group `group` does not exist."""
-        self._directory, self._gid, self._note = Path(run_dir), look_up_group_id(group), note
+        self._directory = Path(run_dir)
+        self._gid = look_up_group_id(group)
+        self._note = note
         self._listeners: list[asyncio.Task[None]] = []
         self._made: dict[Path, tuple[int, int]] = {}
         self.budgets = {limits: Budget(limits, note) for limits in (ADMINS, PROGRAMS, READERS)}
@@ -110,7 +113,10 @@ class ControlServer:
             ours.setblocking(False)
         pid, uid, gid = PEERCRED.unpack(ours.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, PEERCRED.size))
         peer = Peer(pid, uid, gid, name)
-        budget = self.budgets[ADMINS if peer.admin else PROGRAMS if peer.privileged else READERS]
+        if peer.admin:
+            budget = self.budgets[ADMINS]
+        else:
+            budget = self.budgets[PROGRAMS if peer.privileged else READERS]
         connection = Connection(ours, peer, budget, self.sessions, self._dispatch_request)
         if budget.try_admit_client(connection):
             connection.start()
@@ -163,7 +169,8 @@ class ControlServer:
 
     async def _dispatch_request(self, request: Request) -> bytes:
         """Check a request, pass it to its handler, and return the answer as JSON. Raises what the handler raises."""
-        name, peer = request.verb, request.session.peer
+        name = request.verb
+        peer = request.session.peer
         if (handler := self.sessions.handlers.get(name)) is None:
             raise RequestRefused("unknown-verb", f"this daemon does not know {format_for_error(name)}")
         verb = VERBS[name]

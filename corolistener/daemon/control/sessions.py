@@ -123,7 +123,8 @@ class Sessions:
         require_line("name", name, NAME_MOST)
         session.name = name or session.name
         if not session.subscribed:
-            session.subscribed, session.voter = True, voter
+            session.subscribed = True
+            session.voter = voter
             for callback in self.on_subscribe:
                 callback(session)
         return {"voter": session.voter}

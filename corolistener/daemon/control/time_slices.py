@@ -55,7 +55,8 @@ class Turns:
         try:
             # The pause may have been extended since the timer was set.
             if asyncio.get_running_loop().time() >= self._rests_until:
-                work, began = next(iter(self._waiting)), time.thread_time()
+                work = next(iter(self._waiting))
+                began = time.thread_time()
                 del self._waiting[work]
                 work()
                 self.charge_cpu_time(time.thread_time() - began)
@@ -74,7 +75,8 @@ class _Charged(Awaitable[T]):
     """Runs another awaitable step by step, and charges the processor time of each step."""
 
     def __init__(self, inner: Awaitable[T], turns: Turns) -> None:
-        self._inner, self._turns = inner, turns
+        self._inner = inner
+        self._turns = turns
 
     def __await__(self) -> Generator[Any, Any, T]:
         steps = self._inner.__await__()

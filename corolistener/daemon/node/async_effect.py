@@ -22,7 +22,9 @@ class AsyncEffect:
     """
 
     def __init__(self, perform: Perform, kick: Callable[[], None], log: Log) -> None:
-        self._perform, self._kick, self._log = perform, kick, log
+        self._perform = perform
+        self._kick = kick
+        self._log = log
         self._tasks: set[asyncio.Task[None]] = set()
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:

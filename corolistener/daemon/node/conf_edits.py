@@ -22,7 +22,8 @@ from corolistener.host.threads import run_in_thread, start_thread
 from corolistener.host.ticks import sleep_until_tick
 from corolistener.ids import NodeId
 
-LOOK_S, STAT_S = 0.5, 0.8
+LOOK_S = 0.5
+STAT_S = 0.8
 SETTLE_S = 0.1
 """How long the file must be unchanged before it is read: an editor may write it in several steps."""
 
@@ -85,7 +86,8 @@ async def _check_for_manual_edit(node: Node) -> None:
     If the file is the expected version, cache its content. Otherwise, save a copy of the cached, unedited content, and log the
     edit.
     """
-    versions, files = node.config_file.versions, node.core.config_file_states
+    versions = node.config_file.versions
+    files = node.core.config_file_states
     with contextlib.suppress(ConfigError):
         found, text = await run_in_thread(versions.load)
         if files().busy:
@@ -101,7 +103,8 @@ async def _check_for_manual_edit(node: Node) -> None:
 
 async def _record_rollback(node: Node) -> None:
     """Record the last rollback of corosync.conf on disk, because the core's record is lost when the daemon exits."""
-    file, last = node.config_file, node.status()["rolled_back"]
+    file = node.config_file
+    last = node.status()["rolled_back"]
     if last is None or not last["done"] or (file.undone is not None and file.undone.version == last["version"]):
         return
     if last["lost"] and node.core.config_file_states().in_force.version <= last["version"]:
@@ -119,7 +122,9 @@ class _Stamps:
     """
 
     def __init__(self, path: str, changed: Callable[[], None]) -> None:
-        self._path, self._closed = path, queue.SimpleQueue[None]()  # a wait for an Event costs twice as much
+        self._path = path
+        # a wait for an Event costs twice as much
+        self._closed = queue.SimpleQueue[None]()
         self._changed = partial(asyncio.get_running_loop().call_soon_threadsafe, changed)
         self.last: tuple[int, ...] = ()
         start_thread(self._poll_until_closed)

@@ -43,17 +43,21 @@ class History:
     """Records the events of this daemon. The events are queued in memory until `start` is called."""
 
     def __init__(self, settings: Settings, me: NodeId, log: Log) -> None:
-        place, store = settings.event_store_location(), settings.store
+        place = settings.event_store_location()
+        store = settings.store
         limits = Limits(store.retention_days, store.retention_events, store.retention_mib)
-        intake, boot = Path(settings.paths.run, INTAKE), boot_id()
+        intake = Path(settings.paths.run, INTAKE)
+        boot = boot_id()
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
-        self._log, self._words = log, LastWords(settings.paths.state, boot, log)
+        self._log = log
+        self._words = LastWords(settings.paths.state, boot, log)
         self.resets = Resets(settings.paths.run, settings.paths.state, log)
         self.waiting: dict[str, int] = {}
         """Since when each VM that should run has not run (history/chronicle)."""
         log.keep = self._on_log_record
         self._words.log_stored_reason()  # log the stored reason for the last node reset before a new reason overwrites it
-        self._boot, self._booted = boot, time.time() - now() / 1000
+        self._boot = boot
+        self._booted = time.time() - now() / 1000
         self._memory = memory.load_memory(*read_words_file(settings.paths.state, MEMORY), boot, self._booted, now())
         self._crashes: Crashes | None = None
         self.findings = memory.Findings(self._memory)

@@ -29,7 +29,8 @@ def with_fallback_uri(settings: Settings, me: NodeId, log: Log) -> Settings:
     if not names:
         return settings
     kept = _read_saved_uri(path)
-    many = f"this node has VMs in the ledger ({', '.join(names[:5])}{', ...' * (len(names) > 5)})"
+    more = ", ..." if len(names) > 5 else ""
+    many = f"this node has VMs in the ledger ({', '.join(names[:5])}{more})"
     if not kept:
         raise ConfigError(settings.path, 0, f"{many}, and [vms] uri is not set: set it, or move them off first")
     log.say("vms-uri-kept", uri=kept, why=f"{many}, and [vms] uri is not set: using the last known URI")

@@ -14,7 +14,8 @@ from corolistener.logs.line import format_code_and_fields
 DANGERS = (NoteCode.LEASE_ENDED.value, NoteCode.STARVING.value, NoteCode.BROKEN.value)
 """Log codes after which the node may be fenced or reset, from least to most informative. If several occur, the most informative
 code is stored as the reason."""
-LINES, LINE_MOST = 8, 300
+LINES = 8
+LINE_MOST = 300
 RECENT_MS = 60_000
 """When the reason for a possible reset is stored, the warnings of the preceding RECENT_MS milliseconds are stored too, because
 they may show the cause."""
@@ -27,7 +28,9 @@ class LastWords:
     """
 
     def __init__(self, directory: str, boot: str, log: Log) -> None:
-        self._boot, self._log, self._found = boot, log, read_last_words(directory)
+        self._boot = boot
+        self._log = log
+        self._found = read_last_words(directory)
         self._file = WordsFile(directory, lambda why: log.say("last-words-not-written", why=why))
         self._danger: Record | None = None
         self._warnings: deque[Record] = deque(maxlen=LINES)
@@ -45,12 +48,14 @@ class LastWords:
     def clear_stored_reason(self) -> None:
         """Delete the stored reset reason, because the node is no longer at risk of a reset."""
         if self._danger is not None or self._found:
-            self._danger, self._found = None, {}
+            self._danger = None
+            self._found = {}
             self._file.write_in_background({})
 
     def on_log_record(self, record: Record) -> None:
         """Examine a log entry, and update the stored reset reason if necessary. Thread-safe, and never blocks."""
-        code, danger = record.code, self._danger
+        code = record.code
+        danger = self._danger
         if code in (LOSS, CLUSTER_STATE):
             self._incident = dict(record.fields)["incident" if code == LOSS else "epoch"]
         elif code in DANGERS and ("reason", Reason.LEAVING.value) not in record.fields:

@@ -81,9 +81,12 @@ class Node:
         device: Device,
         kept: Mapping[str, int],
     ) -> None:
-        self.settings, self.log, self.notifier = settings, log, notifier
+        self.settings = settings
+        self.log = log
+        self.notifier = notifier
         # some changes take effect only after a restart
-        self._started, self._use = settings, shared_settings_use(settings, settings)
+        self._started = settings
+        self._use = shared_settings_use(settings, settings)
         self.shared = SettingsEffect(lambda: self.settings, self.pull_parameters, lambda: self.timers)
         self.boot = boot_id()
         self.timers = UNKNOWN_TIMERS
@@ -115,7 +118,8 @@ class Node:
         heartbeat = partial(
             Heartbeat, run=settings.paths.run, cluster=lambda: self.core.config_file_states().own, master=self._is_acting_master
         )
-        self.disk, self.xapi = heartbeat(settings.disk.device or ""), XapiEffects(settings, me, log, heartbeat)
+        self.disk = heartbeat(settings.disk.device or "")
+        self.xapi = XapiEffects(settings, me, log, heartbeat)
         self._restart_ms = 0
         self.probes = Probes(self._master_prerequisites(), self.post_event, self._keeper_and_service_problems)
         self.claim = Claim(settings.paths.run)
@@ -235,7 +239,8 @@ class Node:
 
     def _write_held_file(self) -> None:
         """Write a file that lists what `corolistener let-go` must release if this process dies, including inherited duties."""
-        cloud, settings = self.settings.address, self.settings
+        cloud = self.settings.address
+        settings = self.settings
         held = Held(
             boot=self.boot,
             node=self.config.me,
@@ -336,7 +341,8 @@ class Node:
         if self._running:
             return
         self._running = True
-        stamped, turned = self.log.stamp, False
+        stamped = self.log.stamp
+        turned = False
         self.log.stamp = stamped or self._current_moment()
         try:
             self.pump.process_events(now())
@@ -395,7 +401,8 @@ class Node:
 
     def _on_deadline_timer(self) -> None:
         self._armed = None
-        deadline, instant = self.pump.next_deadline(), now()
+        deadline = self.pump.next_deadline()
+        instant = now()
         if deadline is not None and instant >= deadline:
             self.pump.post_event(events.TimePassed())
             self._run_pump()
@@ -495,7 +502,8 @@ class Node:
 
     def apply_settings(self, fresh: Settings, cluster: Cluster) -> None:
         """Apply new, valid settings, together with the cluster configuration from the current corosync.conf."""
-        self._use, self.unusable = shared_settings_use(fresh, self._started), ""
+        self._use = shared_settings_use(fresh, self._started)
+        self.unusable = ""
         settings = self.settings = settings_after_reload(fresh, self._started)
         self.service.configure(settings.service, settings.database.hook_facts(), settings.hook_facts())
         self.database.request_report()
@@ -518,7 +526,8 @@ class Node:
 
     def status(self) -> Status:
         """Return the core's status, with the cloud IP's real prefix, and a rollback that an earlier process has recorded."""
-        status, last = self.core.status(now()), self.config_file.undone
+        status = self.core.status(now())
+        last = self.config_file.undone
         if status["rolled_back"] is None and last is not None and last.ms_ago < REMEMBERED_MS:
             status["rolled_back"] = RolledBack(
                 version=last.version, to=last.to, lost=list(last.lost), ms_ago=last.ms_ago, done=True

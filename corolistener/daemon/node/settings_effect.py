@@ -26,7 +26,8 @@ from corolistener.settings import saved, schema, shared
 from corolistener.settings.schema import Settings
 from corolistener.settings.shared_store import SharedStore
 
-ASK_S, FETCH_S = 4.0, 6.0
+ASK_S = 4.0
+FETCH_S = 6.0
 """The timeout of one request, and how long failed requests are repeated: a node serves only a few members at a time."""
 
 
@@ -34,7 +35,9 @@ class SettingsEffect:
     """The callbacks return this node's present settings, its parameters for asking other nodes, and corosync's timers."""
 
     def __init__(self, settings: Callable[[], Settings], asking: Callable[[], Pull], timers: Callable[[], Timers]) -> None:
-        self._settings, self._asking, self._timers = settings, asking, timers
+        self._settings = settings
+        self._asking = asking
+        self._timers = timers
         self.store = SharedStore(settings())
         self.apply: Callable[[Settings], Awaitable[None]] | None = None
         """Makes the daemon use new settings. It is set before the daemon connects to corosync."""
@@ -64,7 +67,8 @@ class SettingsEffect:
 
         This is stricter than an installation: a node that was away must follow the cluster even if it lacks a program.
         """
-        fresh, present = self._validate_settings(text), self._settings()
+        fresh = self._validate_settings(text)
+        present = self._settings()
         for program in sorted(set(fresh.programs_run_as_root()) - set(present.programs_run_as_root())):
             if why := trust.why_not_executable(program):
                 raise ConfigError(program, 0, why)
@@ -86,7 +90,8 @@ class SettingsEffect:
         return examined.settings
 
     async def _fetch_from_peers(self, action: StageSettings | InstallSettings) -> bytes:
-        asking, until = self._asking(), time.monotonic() + FETCH_S
+        asking = self._asking()
+        until = time.monotonic() + FETCH_S
         facts = await run_in_thread(lambda: read_facts(parse(Versions(asking.conf).read_bytes(), str(asking.conf))))
         nodes = tuple(node.addresses for node in facts.nodes if node.nodeid in action.sources and node.nodeid != asking.me)
         failures: tuple[tuple[str, str], ...] = ()

@@ -21,7 +21,8 @@ def keys_awaiting_restart(settings: Settings, started: Settings) -> tuple[str, .
 
 def settings_after_reload(fresh: Settings, started: Settings) -> Settings:
     """Return the settings after a reload. The keys that need a restart keep their values."""
-    started, tables = _with_disk_name(started, fresh), {}
+    started = _with_disk_name(started, fresh)
+    tables = {}
     for name, table in TABLES.items():
         kept = {key.name: getattr(getattr(started, name), key.name) for key in fields_with_traits(table, RESTART)}
         tables[name] = replace(getattr(fresh, name), **kept)
@@ -47,7 +48,8 @@ def settings_that_must_match(settings: Settings) -> tuple[tuple[str, str], ...]:
     Settings with their default value are left out, so that the Hello stays short. The version of corolistener is always
     included.
     """
-    said, usual = {"version": __version__}, Settings()
+    said = {"version": __version__}
+    usual = Settings()
     for key in KNOWN.keys_with_traits(SAME):
         if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
             said[key] = redact.mask_url_passwords(_format_value(value))

@@ -17,7 +17,8 @@ STILL_S = 100.0
 """A start ends after this time without progress. An NFS server may hold an `open` back for its lease, usually 90 s."""
 MOST_S = 1800.0
 """A start ends after this time in any case, because a process can be busy without getting anywhere."""
-MOVED_BYTES, BUSY_S = 512, 0.25
+MOVED_BYTES = 512
+BUSY_S = 0.25
 """What a process must transfer or compute in one interval. The timers of an idle process stay below that."""
 TRANSFERS = ("rchar", "wchar", "read_bytes", "write_bytes")
 
@@ -83,7 +84,8 @@ class SlowStarts:
 
     async def _track_progress(self, action: StartVm) -> None:
         """Move the start's deadline whenever its process has made progress. Runs until cancelled."""
-        clock, before = asyncio.get_running_loop().time, None
+        clock = asyncio.get_running_loop().time
+        before = None
         latest = clock() + MOST_S
         self._ends_at[action.ticket] = clock() + STILL_S
         while True:

@@ -45,14 +45,18 @@ class Guarded:
         self.silent: bool | None = None
         """True if the libvirt hook did not contact the daemon when the daemon last started a VM. None before the first
         start."""
-        self._state, self._text, self._log, self._hooked = state, text, log, hooked
+        self._state = state
+        self._text = text
+        self._log = log
+        self._hooked = hooked
         self._storages = storages
         self._storages_written = False
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
         self._written: frozenset[VmName] = frozenset()
         self._disks: dict[tuple[VmName, str], tuple[str, ...]] = {}
-        self._unread, self._again = False, 0.0
+        self._unread = False
+        self._again = 0.0
         self._users: dict[str, tuple[VmName, ...]] = {}
         self._unasked: set[VmName] = set()
         self._complained = ""
@@ -70,7 +74,8 @@ class Guarded:
         unread = self._unread and loop.time() >= self._again
         if version == self._told and self._wanted is not None and not unread:
             return
-        self._told, wanted = version, {name: (row.vm.uuid, row.vm.definition) for name, row in rows.items()}
+        self._told = version
+        wanted = {name: (row.vm.uuid, row.vm.definition) for name, row in rows.items()}
         if wanted != self._wanted or unread:
             self._again = loop.time() + AGAIN_S
             self._wanted = wanted
@@ -83,7 +88,9 @@ class Guarded:
     def _write_managed_list(self, wanted: dict[VmName, Key]) -> None:
         if self._wanted is not None and self._wanted is not wanted:
             return  # a newer list waits for this thread
-        disks, users, unread = dict[tuple[VmName, str], tuple[str, ...]](), dict[str, tuple[VmName, ...]](), False
+        disks = dict[tuple[VmName, str], tuple[str, ...]]()
+        users = dict[str, tuple[VmName, ...]]()
+        unread = False
         for name, (_, definition) in wanted.items():
             key = name, definition
             read = self._disks.get(key) or self._read_writable_disks(*key)
@@ -91,13 +98,16 @@ class Guarded:
             disks[key] = places = read or ()
             for place in places:
                 users[place] = (*users.get(place, ()), name)
-        self._disks, self._users, self._unread = disks, users, unread
+        self._disks = disks
+        self._users = users
+        self._unread = unread
         try:
             managed_list.write_managed_list(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
             if not self._storages_written:
                 managed_list.write_shared_storages(str(self._state), self._storages)
                 self._storages_written = True
-            self._written, self._complained = frozenset(wanted), ""
+            self._written = frozenset(wanted)
+            self._complained = ""
         except EffectError as error:
             self._wanted = None  # makes the next call of update_managed_list() retry the write
             if error.why != self._complained:

@@ -32,7 +32,10 @@ class XapiEffects:
     """
 
     def __init__(self, settings: Settings, me: NodeId, log: Log, heartbeat: Callable[[RawDevice], Heartbeat]) -> None:
-        self._settings, self._me, self._log, self._heartbeat = settings, me, log, heartbeat
+        self._settings = settings
+        self._me = me
+        self._log = log
+        self._heartbeat = heartbeat
         self._thread = ThreadPoolExecutor(1, "xapi")
         self._programs = Programs()
         self._pool: Pool | None = None
@@ -51,7 +54,8 @@ class XapiEffects:
 
     async def read_pool(self) -> Pool:
         """Read xhad.conf. Raises XapiError."""
-        path, conf = self._settings.xapi.config or "", self._settings.cluster.corosync_conf
+        path = self._settings.xapi.config or ""
+        conf = self._settings.cluster.corosync_conf
         pool = await run_in_thread(lambda: xhad_conf.load_pool(path, conf))
         if (self._me, pool.local) not in pool.hosts:
             raise XapiError(ExitCode.INVALID_CONFIG, f"{path}: <HostID> {pool.local} of <localhost> has another node's address")
@@ -65,7 +69,8 @@ class XapiEffects:
             return await self._check_or_restart_xapi(action)
         if self._devices is None or (isinstance(action, AccessStateFile) and action.pool != self._pool):
             raise EffectError("state file", "the stack is not started")
-        (file, disk), done = self._devices, asyncio.get_running_loop().create_future()
+        (file, disk) = self._devices
+        done = asyncio.get_running_loop().create_future()
         self._busy.add(done)
         try:
             if isinstance(action, BeatDisk):
@@ -79,12 +84,14 @@ class XapiEffects:
 
     def _switch_device(self, checkpoint: Checkpoint) -> None:
         """Use the device of this checkpoint. A former device is closed now, or after the accesses in flight."""
-        pool, run = checkpoint.pool if checkpoint.present else None, self._settings.paths.run
+        pool = checkpoint.pool if checkpoint.present else None
+        run = self._settings.paths.run
         if pool == self._pool:
             return
         for each in self._devices or () if not self._busy else ():
             each.close()
-        self._pool, self._devices = pool, None
+        self._pool = pool
+        self._devices = None
         if pool is not None:
             disk = RawDevice(pool.state_file, "shared", None, f"{run}/disk.daemon", state_file.first_heartbeat_cell(pool))
             self._devices = state_file.open_device(pool, None, f"{run}/xapi.daemon"), self._heartbeat(disk)

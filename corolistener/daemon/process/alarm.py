@@ -15,7 +15,8 @@ class Alarm:
     def __init__(self, ring: Callable[[], None]) -> None:
         self._ring = ring
         self._timer: asyncio.TimerHandle | None = None
-        self._counts, self._sum_ms = [0] * (len(BOUNDS_MS) + 1), 0.0
+        self._counts = [0] * (len(BOUNDS_MS) + 1)
+        self._sum_ms = 0.0
 
     def set(self, delay_ms: int | None) -> None:
         """Replace the timer. None only cancels it.

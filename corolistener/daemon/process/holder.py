@@ -29,7 +29,8 @@ class Holder:
     """The daemon's side. `run` is the run directory. All methods block for up to ANSWER_S."""
 
     def __init__(self, run: str) -> None:
-        self._run, self._path = run, os.path.join(run, NAME)
+        self._run = run
+        self._path = os.path.join(run, NAME)
 
     def hold_descriptor(self, descriptor: int) -> None:
         """Start a holder for the descriptor, unless a holder runs. Raises OSError."""

@@ -58,7 +58,8 @@ class _ForJournal(logging.Formatter):
         self._nodes = nodes
 
     def format(self, record: logging.LogRecord) -> str:
-        line, names = record.msg, {str(entry.id): entry.name for entry in self._nodes() if entry.name}
+        line = record.msg
+        names = {str(entry.id): entry.name for entry in self._nodes() if entry.name}
         assert isinstance(line, _Line)
         of_nodes = node_id_fields(line.code)
         fields = tuple((name, _add_node_names(value, names) if name in of_nodes else value) for name, value in line.fields)
@@ -135,7 +136,8 @@ class Log:
 
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
         """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
-        severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
+        severity = severity_of(code)
+        moment = moment or self.stamp or Moment(time.time(), now())
         fields = tuple((name, redact.mask_url_passwords(value)) for name, value in fields)
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, mentioned_nodes(code, fields)))

@@ -9,7 +9,8 @@ NEVER_AGAIN = ("2", "78")
 """Exit statuses after which systemd does not start the daemon again (RestartPreventExitStatus=)."""
 BROKEN = str(os.EX_SOFTWARE)
 """The exit status of a broken core. A master that breaks again and again would restart its timeouts, and fail no VM over."""
-ALIVE_S, DEAD_S = 30.0, 2.0
+ALIVE_S = 30.0
+DEAD_S = 2.0
 """Timeouts for systemd's answer. A running daemon can wait for a busy systemd, and must: without an answer it would leave the
 cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
 
@@ -63,7 +64,8 @@ def has_ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str
 
     An old systemd sets none of the variables. Only a stop job then ends the duties here, and the keeper covers the other cases.
     """
-    job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
+    job = waiting.get(UNIT, "")
+    status = environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"
     took = environment.get("INVOCATION_ID", "") == took_over
     if job == "restart" and (clean or took):

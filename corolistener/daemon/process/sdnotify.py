@@ -164,12 +164,14 @@ def take_stored_descriptors(names: Collection[str]) -> dict[str, int]:
     is disarmed.
     """
     found: dict[str, int] = {}
-    listed, pid = os.environ.pop("LISTEN_FDS", ""), os.environ.pop("LISTEN_PID", "")
+    listed = os.environ.pop("LISTEN_FDS", "")
+    pid = os.environ.pop("LISTEN_PID", "")
     labels = os.environ.pop("LISTEN_FDNAMES", "").split(":")
     if pid != str(os.getpid()) or not _is_number(listed):
         return found
     for index in range(int(listed)):
-        descriptor, name = FIRST + index, labels[index] if index < len(labels) else ""
+        descriptor = FIRST + index
+        name = labels[index] if index < len(labels) else ""
         try:
             os.set_inheritable(descriptor, False)
             if name in names and name not in found:

@@ -13,7 +13,8 @@ async def wait_until(stepped: StepCallbacks, condition: Callable[[], bool], time
     evaluated immediately, after each such change, and at the timeout. The evaluation happens in the caller's task. So the
     caller gets any exception, and the result is still valid when this function returns.
     """
-    loop, woken = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    woken = asyncio.Event()
     deadline = None if timeout_s is None else loop.time() + timeout_s
     stepped.append(woken.set)
     try:

@@ -9,7 +9,7 @@ from typing import Annotated
 from msgspec import Meta
 
 from corolistener.answers.programs import NodeIds
-from corolistener.core.status.outlook import Outlook
+from corolistener.core.status.public_state import Outlook
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed_error, no_corosync_error

@@ -1,4 +1,4 @@
-"""Connects the decisions about notifications (history/alerts, diagnosis/lasting, history/outbox) to corosync and processes.
+"""Connects the decisions about notifications (history/alerts, diagnosis/debounce, history/outbox) to corosync and processes.
 
 Each attempt is a process of its own, `corolistener notify deliver`. It has ordinary priority, and reads its job and the
 receiver's secrets from standard input.
@@ -17,8 +17,8 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.programs.own_diagnosis import OwnDiagnosis
 from corolistener.daemon.ring.side_group import SideGroup
+from corolistener.diagnosis.debounce import Lasting, poll_interval_ms
 from corolistener.diagnosis.digest import with_fallback_text
-from corolistener.diagnosis.lasting import Lasting, poll_interval_ms
 from corolistener.effects.store.last_words import WordsFile, read_words_file
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
@@ -37,7 +37,8 @@ class Notifications:
     """Waits until the settings have a receiver, and then sends notifications."""
 
     def __init__(self, node: Node, sessions: Sessions, findings: Findings) -> None:
-        self._node, self._findings = node, findings
+        self._node = node
+        self._findings = findings
         self._group = SideGroup(notices.GROUP, self._on_group_event)
         self._outbox = outbox.Outbox(node.config.me, "", "", outbox.Kept())
         self._jobs: asyncio.Queue[Job] = asyncio.Queue()
@@ -128,7 +129,8 @@ class Notifications:
                 self._group.send(notices.encode(each))
 
     async def _deliver_and_log(self, job: Job) -> None:
-        outcome, say = await self._attempt_delivery(job), self._node.log.say
+        outcome = await self._attempt_delivery(job)
+        say = self._node.log.say
         result = self._outbox.on_job_finished(job, outcome, now())
         self._dispatch_notices_and_jobs([result])
         if outcome.delivered:

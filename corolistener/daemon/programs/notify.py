@@ -30,7 +30,9 @@ class Notify:
     """Runs the programs in `directory`, which need not exist. `say` writes to the log."""
 
     def __init__(self, directory: Path, say: Callable[..., None], deadline_s: float = DEADLINE_S) -> None:
-        self._directory, self._say, self._deadline_s = directory, say, deadline_s
+        self._directory = directory
+        self._say = say
+        self._deadline_s = deadline_s
         self._events: asyncio.Queue[Frame] = asyncio.Queue()
         self._dropped = 0
         self._programs = Programs()

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from corolistener.core.status.outlook import Outlook
+from corolistener.core.status.public_state import Outlook
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError
 from corolistener.daemon.control.time_slices import Turns
@@ -33,7 +33,8 @@ client data. Each member may always send one message, even if that exceeds the l
 PACKET = 64 * 1024
 ENTRY_COST = 256
 """Overhead in bytes that is counted for each queue entry, so that empty messages also count toward the limits."""
-AGAIN_S, KNOWN_S = 0.2, 3.0
+AGAIN_S = 0.2
+KNOWN_S = 3.0
 TAKEOVER_S = 0.01
 """Seconds for which client traffic pauses after a membership change, so that a takeover is not delayed."""
 
@@ -69,12 +70,16 @@ class PortRing:
     """
 
     def __init__(self, me: int, outlook: Callable[[], Outlook], say: Callable[..., None]) -> None:
-        self.me, self.outlook, self._say = me, outlook, say
-        self.table, self.turns = PortTable(me), Turns(SHARE)
+        self.me = me
+        self.outlook = outlook
+        self._say = say
+        self.table = PortTable(me)
+        self.turns = Turns(SHARE)
         self.on_outcome: list[Callable[[Outcome], None]] = []
         self._handle: cpg.Cpg | None = None
         self._sender: Sender | None = None
-        self._wanted, self._lost = asyncio.Event(), asyncio.Event()
+        self._wanted = asyncio.Event()
+        self._lost = asyncio.Event()
         self._unsent: deque[Entry] = deque()
         self._in_flight: deque[list[Entry]] = deque()
         self._unsent_bytes = self._in_flight_bytes = 0
@@ -141,7 +146,8 @@ class PortRing:
             await asyncio.sleep(AGAIN_S)
 
     async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
-        loop, lost = asyncio.get_running_loop(), self._lost
+        loop = asyncio.get_running_loop()
+        lost = self._lost
 
         def on_sender_failed(error: Exception) -> None:
             with contextlib.suppress(RuntimeError):  # the event loop is already closed
@@ -152,7 +158,8 @@ class PortRing:
         # Give the sender thread the event loop's priority, so that the sender is not preempted while it holds the GIL.
         with contextlib.suppress(OSError):
             os.sched_setscheduler(sender.native_id or 0, os.sched_getscheduler(0), os.sched_getparam(0))
-        self._handle, self._sender = handle, sender
+        self._handle = handle
+        self._sender = sender
         self.turns.schedule(self._process_next_received)
         try:
             await lost.wait()
@@ -286,7 +293,8 @@ class PortRing:
                 self._schedule_outcomes(self.table.apply_group_change({each.node for each in members}, bool(joined)))
             case cpg.RingChanged(ring, _):
                 self.table.ring = ring.seq
-        self._announced, self._told_bad = None, False
+        self._announced = None
+        self._told_bad = False
         self.turns.pause(TAKEOVER_S)
         self.turns.schedule(self._send_next_packet)
 

@@ -48,7 +48,8 @@ class PortTable:
     """
 
     def __init__(self, me: int) -> None:
-        self.me, self.ring = me, 0
+        self.me = me
+        self.ring = 0
         self.members: frozenset[int] = frozenset()
         self.ports: dict[int, bytes] = {}
         """Maps each member to its open ports. A member that has not reported its ports yet has no entry."""
@@ -56,7 +57,8 @@ class PortTable:
 
     def apply_group_change(self, members: Collection[int], joined: bool) -> list[Outcome]:
         """Apply a membership change of the CPG group. `joined` is True if a new process has joined the group."""
-        lost, self.members = sorted(self.members.difference(members)), frozenset(members)
+        lost = sorted(self.members.difference(members))
+        self.members = frozenset(members)
         found: list[Outcome] = [PortChanged(node, port, False) for node in lost for port in self.ports.pop(node, b"")]
         # Reset the barriers. If a member was lost, all waits fail. Otherwise the members announce again at which barriers they
         # are waiting, because a new member does not know this.
@@ -91,7 +93,8 @@ class PortTable:
         return 0 < port < 256 and port in self.ports.get(node, b"")
 
     def _update_open_ports(self, node: int, ports: bytes) -> Iterator[PortChanged]:
-        before, self.ports[node] = self.ports.get(node, b""), ports
+        before = self.ports.get(node, b"")
+        self.ports[node] = ports
         if before != ports:
             yield from (PortChanged(node, port, port in ports) for port in sorted(set(before) ^ set(ports)))
 

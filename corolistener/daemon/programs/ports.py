@@ -42,7 +42,8 @@ class Ports:
     """Handles the requests and messages for ports. The constructor registers the requests in `sessions`."""
 
     def __init__(self, sessions: Sessions, ring: PortRing) -> None:
-        self._sessions, self._ring = sessions, ring
+        self._sessions = sessions
+        self._ring = ring
         self._owners: dict[int, Session] = {}
         self._streams: dict[Session, _Stream] = {}
         self._ahead: Counter[bool] = Counter()

@@ -24,7 +24,8 @@ from corolistener.host.threads import ThreadLimit
 from corolistener.wire.control.fields import require_line
 from corolistener.wire.control.programs import NAME_MOST, Name
 
-CALL_S, AGAIN_S = 30.0, 0.02
+CALL_S = 30.0
+AGAIN_S = 0.02
 T = TypeVar("T")
 
 
@@ -159,8 +160,11 @@ def _describe_device(handle: VoteQuorum) -> OwnDevice:
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         return {"device": None}
-    alive, voting = Flag.QDEVICE_ALIVE in info.flags, Flag.QDEVICE_CAST_VOTE in info.flags
-    name, votes, members = info.qdevice_name, info.qdevice_votes, _query_current_ring(handle).nodes
+    alive = Flag.QDEVICE_ALIVE in info.flags
+    voting = Flag.QDEVICE_CAST_VOTE in info.flags
+    name = info.qdevice_name
+    votes = info.qdevice_votes
+    members = _query_current_ring(handle).nodes
     return {"device": {"name": name, "votes": votes, "alive": alive, "voting": voting, "members": sorted(members)}}
 
 

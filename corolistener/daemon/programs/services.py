@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from corolistener.core.status.outlook import Outlook
+from corolistener.core.status.public_state import Outlook
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
@@ -22,7 +22,8 @@ class Services:
     """The services for local programs. They never change the core's state, and the core does not depend on them."""
 
     def __init__(self, node: Node, sessions: Sessions) -> None:
-        self._node, self._sessions = node, sessions
+        self._node = node
+        self._sessions = sessions
         self._outlook = Outlook()
         self._ring = PortRing(node.config.me, self._refresh_outlook, node.log.say)
         self._barriers = Barriers(sessions, self._ring)
@@ -41,7 +42,8 @@ class Services:
 
         If the state has changed, events are queued for later, so that sending them to subscribers does not delay a takeover.
         """
-        old, pump = self._outlook, self._node.pump
+        old = self._outlook
+        pump = self._node.pump
         new = self._node.core.outlook_for_clients(now(), old) if pump.broken is None else Outlook(version=old.version)
         if new != old:
             self._outlook = new

@@ -25,7 +25,8 @@ def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Cha
     """Return the answer for the client. `fields` are those of the core's answer."""
     done: Changed = {"version": int(fields["version"])}
     if "needed" in fields:
-        done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
+        done["votes"] = int(fields["votes"])
+        done["needed"] = int(fields["needed"])
     if local.core.config_file_states().on_probation:
         done["probation_ms"] = local.config.timing.rollback_ms
     elif isinstance(change, RemoveNode):

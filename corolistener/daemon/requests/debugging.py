@@ -62,7 +62,8 @@ class Debugging:
         while self._levels["core"] == logging.DEBUG:
             await asyncio.sleep(TRACE_S)
             kept = [entry for each in (pump.journal.older, pump.journal.newer) if each is not None for entry in each.entries]
-            fresh, seen = kept[max(0, len(kept) - (pump.steps - seen)) :], pump.steps
+            fresh = kept[max(0, len(kept) - (pump.steps - seen)) :]
+            seen = pump.steps
             for entry in fresh:
                 if not all(map(_is_routine_action, entry.actions)):
                     event, actions = (values.dump_line(each, False)[:SHOWN_MOST] for each in (entry.event, entry.actions))

@@ -25,7 +25,9 @@ from corolistener.wire.control.frames import CLIENT, MOST
 
 ENTRIES_MOST = 400
 """The number of log entries in the timeline of an incident."""
-READ_S, RUN_S, PAUSE_S = 3.0, 20.0, 0.2
+READ_S = 3.0
+RUN_S = 20.0
+PAUSE_S = 0.2
 
 
 class Past:
@@ -34,8 +36,10 @@ class Past:
     def __init__(self, node: Node, sessions: Sessions, unprotected_turn: Callable[[], int]) -> None:
         self._unprotected_turn = unprotected_turn
         self._seen_turn = 0
-        self._node, self._programs = node, Programs()
-        self._reading, self._running = asyncio.Lock(), asyncio.Lock()
+        self._node = node
+        self._programs = Programs()
+        self._reading = asyncio.Lock()
+        self._running = asyncio.Lock()
         self._merging = asyncio.Lock()
         """A list of events does not wait for an incident's report."""
         self._free_at: dict[asyncio.Lock, float] = {}
@@ -59,7 +63,8 @@ class Past:
             names = vm_changes.changed_vm_names(before, self._basis) if before is not None else None
             self._changed |= dict.fromkeys(names or (), self._newest)
             if names is None or len(self._changed) > vm_changes.MOST:
-                self._changed, self._known_since = {}, self._newest
+                self._changed = {}
+                self._known_since = self._newest
         if since is None or not self._known_since <= since <= self._newest:
             return {"revision": self._newest}
         return {"revision": self._newest, "changed": sorted(name for name, at in self._changed.items() if at > since)}
@@ -133,7 +138,8 @@ class Past:
 
 def _read_newest_events(places: list[str], question: Newest) -> list[Event] | None:
     """Return the events of the stores that can be read. Blocks. Returns None if no store can be read."""
-    rows, failures = {}, []
+    rows = {}
+    failures = []
     for place in places:
         try:
             rows.update({event_key(each): each for each in run_query(place, question).events})

@@ -54,7 +54,8 @@ class Newcomers:
     """
 
     def __init__(self, node: "Node", change: Callable[[Change], Awaitable[object]]) -> None:
-        self._node, self._change = node, change
+        self._node = node
+        self._change = change
         self._turn = asyncio.Lock()
         self._added = set[NodeId]()
         """The nodes that this daemon process has added to the nodelist. A failed `join` may remove only these nodes."""

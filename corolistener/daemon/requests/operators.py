@@ -43,19 +43,14 @@ from corolistener.core.protocol.events import (
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
     BalanceRequest,
-    CancelRequest,
     FenceRequest,
     FollowedRequest,
-    ForgetRequest,
     MaintenanceRequest,
     MoveRequest,
     OperatorRequest,
     Policy,
     PolicyRequest,
-    RestartRequest,
     ServiceRequest,
-    StartRequest,
-    StopRequest,
 )
 from corolistener.core.vms.user_moves import Incoming
 from corolistener.daemon.control.sessions import Request
@@ -66,6 +61,7 @@ from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import wait_until
 from corolistener.daemon.requests.changes import answer_to_change, retire_fence_agents_after
+from corolistener.daemon.requests.declared_verbs import add_declared_verbs
 from corolistener.daemon.requests.incoming import WaitingHook
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.daemon.requests.starts import Starts
@@ -101,7 +97,8 @@ class Operators:
     """
 
     def __init__(self, node: Node, pull: PullServer | None) -> None:
-        self.node, self.pull = node, pull
+        self.node = node
+        self.pull = pull
         self.prepared = asyncio.Event()
         self.unmanaged: Callable[[], Iterable[tuple[str, str]]] = tuple
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
@@ -114,7 +111,8 @@ class Operators:
         node.answered = self._on_core_answer
         if pull is not None:
             newcomers = Newcomers(node, lambda change: self.change_corosync_conf(change, lambda _: None))
-            pull.admit, pull.dismiss = newcomers.admit_machine, newcomers.remove_from_nodelist
+            pull.admit = newcomers.admit_machine
+            pull.dismiss = newcomers.remove_from_nodelist
             pull.terms = newcomers.mirror_join_terms
 
     def status(self) -> Status:
@@ -233,74 +231,7 @@ class Operators:
             return {"exit": ExitCode.WATCHDOG.value, "text": "the watchdog cannot be stopped (nowayout); the daemon feeds it"}
         return {"exit": int(fields["exit"]), "text": fields["text"]}
 
-    # VMs and their nodes (core/operators/vm_requests)
-
-    @verb("vm-start")
-    async def _handle_vm_start(
-        self,
-        request: Request,
-        vm: Vm,
-        node: NodeNumber | None = None,
-        force: bool = False,
-        blank_state: bool = False,
-        overcommit: bool = False,
-    ) -> Accepted:
-        """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has.
-        With `overcommit`: true, `[vms] tolerate` does not refuse the start. `blank_state`: true is like `force`, and also
-        drops the copy of its firmware variables and TPM state."""
-        start = StartRequest(vm, node or NodeId(0), force or blank_state, overcommit, blank_state)
-        return await self.submit_to_master(request, start)
-
-    @verb("vm-stop")
-    async def _handle_vm_stop(
-        self, request: Request, vm: Vm, force: bool = False, shutdown_ms: requests.Milliseconds | None = None
-    ) -> Accepted:
-        """Shut `vm` down. Optional: `wait_ms`, `shutdown_ms`: more time for the guest than `vms.shutdown_timeout_s`, and
-        `force`: true to cut its power at once. Without that, the stop fails if the guest has not shut down in its time."""
-        return await self.submit_to_master(request, StopRequest(vm, force, shutdown_ms or 0))
-
-    @verb("vm-stop-cancel")
-    async def _handle_vm_stop_cancel(self, request: Request, vm: Vm) -> Accepted:
-        """Withdraw the stop of `vm`. A guest that shuts down all the same stays off. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(vm, stop=True))
-
-    @verb("vm-restart")
-    async def _handle_vm_restart(
-        self,
-        request: Request,
-        vm: Vm,
-        force: bool = False,
-        overcommit: bool = False,
-        shutdown_ms: requests.Milliseconds | None = None,
-    ) -> Accepted:
-        """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `shutdown_ms`, `force`,
-        `overcommit`."""
-        return await self.submit_to_master(request, RestartRequest(vm, force, overcommit, shutdown_ms or 0))
-
-    @verb("vm-move")
-    async def _handle_vm_move(
-        self,
-        request: Request,
-        vm: Vm,
-        to: NodeNumber | None = None,
-        live: bool = True,
-        overcommit: bool = False,
-        force: bool = False,
-        shutdown_ms: requests.Milliseconds | None = None,
-    ) -> Accepted:
-        """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there.
-        Only then may it have the `shutdown_ms` and `force` of `vm-stop`."""
-        if live and (force or shutdown_ms):
-            raise RequestRefused(
-                "bad-request", "force and shutdown_ms need live: false, because a live migration stops no guest"
-            )
-        move = MoveRequest(vm, to or NodeId(0), live, overcommit, force=force, shutdown_ms=shutdown_ms or 0)
-        return await self.submit_to_master(request, move)
-
-    @verb("vm-cancel")
-    async def _handle_vm_cancel(self, request: Request, vm: Vm) -> Accepted:
-        """Abort the live migration of `vm`, so that it stays on its node. Optional: `wait_ms`."""
-        return await self.submit_to_master(request, CancelRequest(vm))
+    # VMs and their nodes (core/operators/vm_requests). The other verbs about one VM are declared in core/protocol/requests.
 
     @verb("vm-set")
     async def _handle_vm_set(self, request: Request, vm: Vm, also: frozenset[Vm] = frozenset()) -> Accepted:
@@ -318,11 +249,6 @@ class Operators:
             await self.edit(wanted.name, wanted.policy)
             return {"node": self.node.config.me}
         return await self.submit_to_master(request, wanted)
-
-    @verb("vm-forget")
-    async def _handle_vm_forget(self, request: Request, vm: Vm) -> Accepted:
-        """Remove the record of `vm`, and free its name. Refused while the VM may run."""
-        return await self.submit_to_master(request, ForgetRequest(vm))
 
     @verb("service-pause")
     async def _handle_service_pause(self, request: Request, on: bool) -> Accepted:
@@ -576,6 +502,9 @@ class Operators:
         fields: Frame = dict(answer.fields)
         fields["code"] = fields.pop("stage")
         progress({name: int(text) if name in NUMBERS else text for name, text in fields.items() if text != ""})
+
+
+add_declared_verbs(Operators)
 
 
 async def _keep_reporting_waiting(progress: Progress) -> None:

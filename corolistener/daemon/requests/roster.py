@@ -30,7 +30,10 @@ class RosterRequests:
     """
 
     def __init__(self, node: Node, sessions: Sessions, read: Callable[[], bytes], voting: Callable[[], bool]) -> None:
-        self._node, self._sessions, self._read, self._voting = node, sessions, read, voting
+        self._node = node
+        self._sessions = sessions
+        self._read = read
+        self._voting = voting
         self._read_for: ConfigId | None = None
         self._links: Links = {}
         sessions.register_verbs(self)
@@ -70,7 +73,8 @@ def _info_answer(roster: Roster, links: Links, ports: list[int], leaving: bool) 
     - `ports`: the ports that local programs have bound.
     - `leaving`: True if a shutdown of this node has begun.
     """
-    own, disallowed = roster.seats[roster.me], roster.nodes_in_state(Presence.DISALLOWED)
+    own = roster.seats[roster.me]
+    disallowed = roster.nodes_in_state(Presence.DISALLOWED)
     flags = {
         "two_node": roster.two_node,
         "disallowed": disallowed,
@@ -108,6 +112,10 @@ def _link_addresses(seat: Seat, links: Links) -> list[str]:
 
 def _node_row(seat: Seat, roster: Roster, links: Links) -> Member:
     entry = seat.entry
+    if roster.master is None or not seat.member:
+        role = "none"
+    else:
+        role = "master" if entry.id == roster.master else "slave"
     return {
         "id": entry.id,
         "name": entry.name,
@@ -119,7 +127,7 @@ def _node_row(seat: Seat, roster: Roster, links: Links) -> Member:
         "joined": seat.arrival.wall_s or None,
         "leave_reason": seat.gone or None,
         "priority": entry.priority,
-        "role": "none" if roster.master is None or not seat.member else "master" if entry.id == roster.master else "slave",
+        "role": role,
     }
 
 

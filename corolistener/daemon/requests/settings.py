@@ -14,7 +14,8 @@ class SettingsRequests:
     """Handles the verbs about the shared settings."""
 
     def __init__(self, operators: Operators) -> None:
-        self._operators, self._node = operators, operators.node
+        self._operators = operators
+        self._node = operators.node
 
     @verb("settings-status", CLIENT, cached=True)
     async def _handle_settings_status(self, request: Request) -> SharedSettings:

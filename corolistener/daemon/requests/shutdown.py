@@ -37,7 +37,8 @@ from corolistener.host.threads import run_in_thread
 VOTE_SHARE = 0.6
 """The maximum fraction of corosync's shutdown timeout that the vote may use. The rest is reserved for the graceful leave. This
 applies only if corosync initiates the shutdown."""
-END_S, FLUSH_S = 30.0, 0.1
+END_S = 30.0
+FLUSH_S = 0.1
 """Durations in seconds that apply after the graceful leave. END_S is the timeout for corosync to stop. FLUSH_S is a pause that
 lets the last answers reach the clients."""
 NAMES_MOST = 5
@@ -48,7 +49,8 @@ class Shutdown:
     """Runs the staged shutdown of this node, one attempt at a time. `departing` is set when the graceful leave begins."""
 
     def __init__(self, node: Node, sessions: Sessions, votes: VoteRequests) -> None:
-        self._node, self._votes = node, votes
+        self._node = node
+        self._votes = votes
         self._ballot = Ballot(sessions)
         self.tracker = shutdown_tracker.Tracker(self._on_corosync_shutdown_request)
         self.departing = False

@@ -39,7 +39,9 @@ class Ballot:
     async def collect_vetoes(self, timeout_ms: int, forced: bool, removed: bool) -> list[Veto]:
         """Ask all voters about a shutdown, and return their vetoes. The first veto ends the vote unless `forced` is True."""
         self._question = {"event": "TRY_SHUTDOWN", "forced": forced, "removed": removed, "deadline_ms": timeout_ms}
-        self._deadline_ms, self._awaited, self._vetoes = now() + timeout_ms, self._sessions.shutdown_voters(), []
+        self._deadline_ms = now() + timeout_ms
+        self._awaited = self._sessions.shutdown_voters()
+        self._vetoes = []
         try:
             self._sessions.publish_event(self._question)
             with contextlib.suppress(TimeoutError):
@@ -52,7 +54,8 @@ class Ballot:
                 Veto(name=each.name, pid=each.peer.pid, reason=f"no answer within {timeout_ms} ms") for each in self._awaited
             ]
         finally:
-            self._question, self._awaited = {}, []
+            self._question = {}
+            self._awaited = []
 
     def publish_cancellation(self, reason: str) -> None:
         """Notify subscribers that the shutdown is cancelled. corosync itself does not notify its clients of a cancellation."""

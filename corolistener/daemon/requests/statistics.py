@@ -17,12 +17,15 @@ class Measurements:
     """`waiting`: since when each VM has waited, oldest first (history/chronicle). `now`: the clock of these times."""
 
     def __init__(self, node: Node, waiting: Mapping[str, int], now: Callable[[], int]) -> None:
-        self._node, self._waiting, self._now = node, waiting, now
+        self._node = node
+        self._waiting = waiting
+        self._now = now
 
     @verb("statistics", CLIENT, cached=True)
     async def _handle_statistics(self, request: Request) -> Statistics:
         """Report the delay of the event loop, for how long VMs have waited, and the progress of this node's migrations."""
-        hypervisor, now = self._node.vms.hypervisor, self._now()
+        hypervisor = self._node.vms.hypervisor
+        now = self._now()
         moving = hypervisor.migration_progress() if hypervisor is not None else {}
         return {
             "loop_delay": self._node.alarm.delay_histogram(),

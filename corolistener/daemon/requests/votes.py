@@ -42,7 +42,8 @@ class VoteRequests:
     """Answers the requests about votes. The callback `change` changes corosync.conf on all nodes, or raises RequestRefused."""
 
     def __init__(self, node: Node, sessions: Sessions, change: Callable[[Change, Progress], Awaitable[Changed]]) -> None:
-        self._node, self._change = node, change
+        self._node = node
+        self._change = change
         sessions.register_verbs(self)
 
     def require_changeable_roster(self) -> Roster:
@@ -94,7 +95,8 @@ class VoteRequests:
         if not await wait_until(self._node.stepped, lambda: self.require_changeable_roster().in_step, WAIT_S):
             why = "a member does not have the newest corosync.conf or ledger yet: see `corolistener status`, and try again"
             raise RequestRefused("busy", why)
-        roster, file = self.require_changeable_roster(), self._node.config_file.versions
+        roster = self.require_changeable_roster()
+        file = self._node.config_file.versions
         cluster, text = await run_in_thread(file.load)
         if cluster.id != roster.config:
             if await wait_until(

@@ -83,7 +83,9 @@ class _Handles:
             self._running = f"runtime.members.{self._me}.config_version"
             for key in (*TIMERS, self._running, RELOADING):
                 self.map.track_add(key)
-            self.found, self.runs = self.read_timers(), self.read_running_config()
+            found = self.read_timers()
+            self.runs = self.read_running_config()
+            self.found = found
             """corosync's timers and running configuration. Both are read before joining the CPG group, because the daemon needs
             them to handle the group's first messages."""
             self.votes.trackstart(current=False)
@@ -145,7 +147,8 @@ class _Handles:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
         self.map.await_turn()  # during a synchronisation, the votes are partly those of the previous ring
         each: dict[NodeId, int] = {}
-        info, unserved = None, []
+        info = None
+        unserved = []
         for node in sorted(self._listed | set(nodes)):
             try:
                 info = self.votes.getinfo(node)
@@ -179,7 +182,9 @@ class Membership:
     """
 
     def __init__(self, post: Callable[[list[Heard]], None], timers: Callable[[Timers], None], log: Log) -> None:
-        self._post, self._told_timers, self._log = post, timers, log
+        self._post = post
+        self._told_timers = timers
+        self._log = log
         self._handles: _Handles | None = None
         self._watched: list[int] = []
         self._counted: events.VotesCounted | None = None
@@ -203,7 +208,8 @@ class Membership:
         After leave_group_for_good() has been called, this method only polls and reports the members of the CPG group.
         """
         Handle.turns = self._synchronisation.new_request_gate
-        failures, told = 0, ""
+        failures = 0
+        told = ""
         while not self._retired:
             try:
                 handles = await asyncio.to_thread(_Handles, self._new_failure_callback())
@@ -214,7 +220,8 @@ class Membership:
                 failures += 1
                 await asyncio.sleep(RECONNECT.delay_ms(failures) / 1000)
                 continue
-            failures, told = 0, ""
+            failures = 0
+            told = ""
             if self._retired:  # leave_group_for_good() was called during the connect
                 await asyncio.to_thread(handles.close)
                 break
@@ -243,7 +250,9 @@ class Membership:
 
     async def _serve_until_lost(self, handles: _Handles) -> None:
         self._log.say("corosync-connected", group=GROUP)
-        self._handles, self._counted, self._ran = handles, None, None
+        self._handles = handles
+        self._counted = None
+        self._ran = None
         self._gone.clear()
         self._report_timers(handles.found)
         self._report_running_config(handles.runs)
@@ -360,7 +369,8 @@ class Membership:
                 # It also does not report that a quorum device gives or withdraws a vote on which the quorum does not depend.
                 pause = None if self._quorate and not self._device else ASK_S
                 done, _ = await asyncio.wait(asked, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
-                times, counts = self._time.is_set(), self._count.is_set() or not done
+                times = self._time.is_set()
+                counts = self._count.is_set() or not done
                 self._time.clear()
                 self._count.clear()
                 try:

@@ -10,7 +10,8 @@ from corolistener.errors import EffectError
 from corolistener.host.resolver import find_unresolvable_names
 
 AGAIN_S = 0.01
-RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
+RELOAD_S = 20.0
+RELOAD_AGAIN_S = 2.0
 RENUMBERED_S = 1.0
 
 

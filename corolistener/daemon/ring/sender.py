@@ -22,7 +22,9 @@ class Sender(threading.Thread):
 
     def __init__(self, mcast: Callable[[bytes], None], failed: Callable[[Exception], None], urgent: bool = False) -> None:
         super().__init__(name="corosync-sender", daemon=True)
-        self._mcast, self._failed, self._urgent = mcast, failed, urgent
+        self._mcast = mcast
+        self._failed = failed
+        self._urgent = urgent
         self._unsent: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._over = threading.Event()
 

@@ -18,7 +18,8 @@ class SideGroup:
     """The membership in the group `name`. `heard` gets each event. A lost connection is a change to an empty group."""
 
     def __init__(self, name: str, heard: Callable[[cpg.Value], None]) -> None:
-        self._name, self._heard = name, heard
+        self._name = name
+        self._heard = heard
         self._sender: Sender | None = None
 
     def send(self, data: bytes) -> None:
@@ -34,7 +35,8 @@ class SideGroup:
             await asyncio.sleep(AGAIN_S)
 
     async def _serve_until_lost(self, handle: cpg.Cpg) -> None:
-        loop, descriptor = asyncio.get_running_loop(), handle.fileno()
+        loop = asyncio.get_running_loop()
+        descriptor = handle.fileno()
         sender = self._sender = Sender(handle.mcast, lambda error: None)
         sender.start()
         try:

@@ -18,20 +18,24 @@ from corolistener.corosync.votequorum import NodelistChanged, VoteQuorum
 from corolistener.host import realtime
 from corolistener.ids import NodeId
 
-POLL_S, AGAIN_S, RECONNECT_S = 1.0, 0.02, 0.2
+POLL_S = 1.0
+AGAIN_S = 0.02
+RECONNECT_S = 0.2
 
 
 class Voter:
     """This node's quorum device. `failed` is called in the thread, once for each new reason why corosync refuses."""
 
     def __init__(self, failed: Callable[[str], None]) -> None:
-        self._failed, self._why = failed, ""
+        self._failed = failed
+        self._why = ""
         self._order: CastVote | None = None
         self._wake = -1
 
     def set_vote(self, order: CastVote) -> None:
         """Vote by `order` from now on. Never blocks."""
-        first, self._order = self._order is None, order
+        first = self._order is None
+        self._order = order
         if first:
             self._wake = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
             threading.Thread(target=self._keep_connected, name="voter", daemon=True).start()
@@ -56,13 +60,15 @@ class Voter:
         """Poll after every ring change and every new order, and once in POLL_S. Raises CsError."""
         handle.trackstart()
         ring: NodelistChanged | None = None
-        registered, pause = False, 0.0
+        registered = False
+        pause = 0.0
         while True:
             if self._wake in select.select([handle.fileno(), self._wake], [], [], pause)[0]:
                 os.eventfd_read(self._wake)
             ring = next((each for each in reversed(handle.dispatch()) if isinstance(each, NodelistChanged)), ring)
             try:
-                registered, pause = self._poll_device(handle, ring, registered), POLL_S
+                registered = self._poll_device(handle, ring, registered)
+                pause = POLL_S
             except (TryAgain, MessageError):  # corosync is busy, or has a newer ring
                 pause = AGAIN_S
 

@@ -1,5 +1,6 @@
 """Performs the actions of lane `address`: adds the cloud IP to its network device, or removes the IP."""
 
+import asyncio
 import contextlib
 import errno
 from collections.abc import Callable, Iterable
@@ -18,7 +19,7 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.effects.addresses.announce import Announcer
+from corolistener.effects.addresses.frames import Ip, announcement_frame
 from corolistener.effects.addresses.links import Link, Links
 from corolistener.effects.addresses.order import Address
 from corolistener.effects.addresses.uplinks import Uplinks
@@ -50,7 +51,8 @@ class Addresses:
     """
 
     def __init__(self, cloud: CloudAddress | None, observe: Callable[[Event], None], ask_ms: int = ASK_MS) -> None:
-        self._cloud, self._observe = cloud, observe
+        self._cloud = cloud
+        self._observe = observe
         self._links = Links(self._on_links_changed)
         self.uplinks = Uplinks(self._links, observe)
         self._speaker = Speaker()
@@ -70,7 +72,8 @@ class Addresses:
             await self._links.open()
         except (OSError, NetlinkError) as error:
             raise EffectError("open", _describe_error(error)) from error
-        self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
+        self._last = self._cloud_device()
+        self._known = self._cloud_ip_entries()
 
     async def close(self) -> None:
         """Stop announcing the cloud IP, and stop watching for conflicts. The address is not removed from its device."""
@@ -82,7 +85,8 @@ class Addresses:
     def configure(self, cloud: CloudAddress | None) -> None:
         """Apply a new setting for the cloud IP. If the old address is held, it stays on its device until it is dropped."""
         if cloud != self._cloud:
-            self._cloud, self._known = cloud, set()
+            self._cloud = cloud
+            self._known = set()
             self._last = self._cloud_device()
             self._on_links_changed()
 
@@ -114,7 +118,8 @@ class Addresses:
         except OSError as error:
             raise EffectError(name, f"{action.address.ip} on {action.address.device}: {_describe_error(error)}") from error
         finally:
-            self._last, self._known = self._cloud_device(), self._cloud_ip_entries()
+            self._last = self._cloud_device()
+            self._known = self._cloud_ip_entries()
 
     def _add_and_announce(self, link: Link, address: CloudAddress) -> Outcome:
         ip = ip_address(address.ip)
@@ -142,7 +147,8 @@ class Addresses:
         self._held = None
         self._announcer.cancel()
         self._watch.stop_watching()
-        there, link = self._links.entries_for_ip(ip), self._links.find_by_name(address.device)
+        there = self._links.entries_for_ip(ip)
+        link = self._links.find_by_name(address.device)
         if link and ip.version == 6:
             # The kernel reports new IPv6 addresses with a delay, so the address may exist although it is not in our cache.
             there.add(Address(link.index, ip.packed, address.prefix, ip.packed))
@@ -177,9 +183,11 @@ class Addresses:
 
         States are compared because individual kernel notifications can be lost (see `Links`).
         """
-        now, was = self._cloud_device(), self._last
+        now = self._cloud_device()
+        was = self._last
         self._last = now
-        failed_over, self._failovers = self._links.failovers != self._failovers, self._links.failovers
+        failed_over = self._links.failovers != self._failovers
+        self._failovers = self._links.failovers
         if self._held:
             self._check_held_address(self._held, now)
         if now and (was is None or was.index != now.index):
@@ -188,7 +196,8 @@ class Addresses:
             # Announce the address again, because the cable was reconnected, a bridge took the MAC of a new port, or a bond
             # failed over. The kernel does not announce the addresses of a bridge on top of a bond.
             self._announcer.start_announcing(ip_address(self._held.ip))
-        there, known = self._cloud_ip_entries(), self._known
+        there = self._cloud_ip_entries()
+        known = self._known
         self._known = there
         for each in there - known:
             link = self._links.find_by_index(each.index)
@@ -226,3 +235,45 @@ def _describe_error(error: OSError | NetlinkError) -> str:
     words = (isinstance(error, OSError) and error.strerror) or str(error)
     remedy = REMEDIES.get(code or 0, "")
     return f"{words}: {remedy}" if remedy else words
+
+
+# -- Announces an IP address on the network three times, because some machines may miss the first frame.
+
+
+AGAIN_MS = (100, 1000)
+"""Delays in ms after which an announcement is repeated. A switch port or bridge may drop the first frame while it is still in
+the learning state."""
+
+
+class Announcer:
+    """Sends one series of announcements at a time. `device` is called before each frame and returns the current device."""
+
+    def __init__(self, speaker: Speaker, device: Callable[[], Link | None]) -> None:
+        self._speaker = speaker
+        self._device = device
+        self._timers: list[asyncio.TimerHandle] = []
+
+    def start_announcing(self, ip: Ip) -> str:
+        """Start a new series of announcements for `ip`, and cancel the previous series.
+
+        Returns "" if the first frame was sent, otherwise the reason for the failure.
+        """
+        self.cancel()
+        loop = asyncio.get_running_loop()
+        self._timers = [loop.call_later(after / 1000, self._send_announcement, ip) for after in AGAIN_MS]
+        return self._send_announcement(ip)
+
+    def cancel(self) -> None:
+        """Cancel the remaining announcements."""
+        while self._timers:
+            self._timers.pop().cancel()
+
+    def _send_announcement(self, ip: Ip) -> str:
+        link = self._device()
+        if link is None or not link.mac:
+            return "not an Ethernet device" if link else "the device is gone"
+        try:
+            self._speaker.send_frame(announcement_frame(ip, link.mac), link.name)
+        except OSError as error:
+            return error.strerror or str(error)
+        return ""

@@ -8,7 +8,10 @@ import struct
 
 from corolistener.effects.addresses.frames import internet_checksum
 
-REQUEST, REPLY, REQUEST6, REPLY6 = 8, 0, 128, 129
+REQUEST = 8
+REPLY = 0
+REQUEST6 = 128
+REPLY6 = 129
 PACKETS_MOST = 64
 
 

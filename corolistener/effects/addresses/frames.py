@@ -21,7 +21,9 @@ ETHERTYPE_IPV6 = 0x86DD
 EVERYBODY = b"\xff" * 6
 NO_MAC = b"\0" * 6
 ARP_REQUEST = 1
-ICMPV6, SOLICITATION, ADVERTISEMENT = 58, 135, 136
+ICMPV6 = 58
+SOLICITATION = 135
+ADVERTISEMENT = 136
 OVERRIDE = 1 << 29
 TARGET_LINK_LAYER_ADDRESS = b"\x02\x01"
 UNSPECIFIED = bytes(16)
@@ -77,10 +79,14 @@ def internet_checksum(even: bytes) -> int:
 
 # -- filters: classic BPF programs, sequences of 8-byte instructions (the kernel's Documentation/networking/filter.rst)
 
-LOAD_WORD, LOAD_HALF, LOAD_BYTE = 0x20, 0x28, 0x30
-JUMP_EQUAL, RETURN = 0x15, 0x06
+LOAD_WORD = 0x20
+LOAD_HALF = 0x28
+LOAD_BYTE = 0x30
+JUMP_EQUAL = 0x15
+RETURN = 0x06
 AUXILIARY = -0x1000 & 0xFFFFFFFF
-PACKET_TYPE, INTERFACE = AUXILIARY + 4, AUXILIARY + 8
+PACKET_TYPE = AUXILIARY + 4
+INTERFACE = AUXILIARY + 8
 PACKET_OTHERHOST = 3
 
 DEAF = struct.pack("=HBBI", RETURN, 0, 0, 0)

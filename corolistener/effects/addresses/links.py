@@ -23,7 +23,8 @@ from corolistener.effects.addresses.order import Address, Traits
 
 GROUPS = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
 QUEUE_BYTES = 4 << 20
-UP, UP_AND_RUNNING = 0x1, 0x1 | 0x40
+UP = 0x1
+UP_AND_RUNNING = 0x1 | 0x40
 ETHERNET = 1
 BONDING_FAILOVER = 3  # linux/if_link.h: IFLA_EVENT_BONDING_FAILOVER
 RETRY_S = 0.5
@@ -163,7 +164,8 @@ class Links:
 
         Returns False if the address was not on the device. Raises OSError with the kernel's message.
         """
-        address, removed = Address(link.index, ip.packed, prefix, peer or ip.packed), True
+        address = Address(link.index, ip.packed, prefix, peer or ip.packed)
+        removed = True
         try:
             if order.is_primary_of_subnet(address, self._addresses.get(address, Traits())):
                 self._changes.enable_promote_secondaries(link.index)
@@ -238,7 +240,8 @@ def _parse_link(message: Any) -> Link:
     text = message.get("address") if message["ifi_type"] == ETHERNET else None
     mac = bytes.fromhex(text.replace(":", "")) if text else b""
     running = message["flags"] & UP_AND_RUNNING == UP_AND_RUNNING
-    kind, master = message.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or "", message.get_attr("IFLA_MASTER") or 0
+    kind = message.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or ""
+    master = message.get_attr("IFLA_MASTER") or 0
     parent = (message.get_attr("IFLA_LINK") or 0) if message.get_attr("IFLA_LINK_NETNSID") is None else 0
     return Link(message["index"], message.get("ifname") or "", mac, running, bool(message["flags"] & UP), kind, master, parent)
 

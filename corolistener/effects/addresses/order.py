@@ -18,9 +18,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-SECONDARY, DUPLICATE = 0x01, 0x08  # linux/if_addr.h: IFA_F_SECONDARY, IFA_F_DADFAILED
+# linux/if_addr.h: IFA_F_SECONDARY, IFA_F_DADFAILED
+SECONDARY = 0x01
+DUPLICATE = 0x08
 GLOBAL = 0  # linux/rtnetlink.h: RT_SCOPE_UNIVERSE
-IPV4_BYTES, ALONE = 4, 32
+IPV4_BYTES = 4
+ALONE = 32
 
 
 @dataclass(frozen=True, slots=True)

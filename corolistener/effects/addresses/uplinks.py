@@ -20,7 +20,8 @@ DEVICES_MOST = 64
 BRIDGES_MOST = 256
 """Maximum number of reported bridges with a card, and of those without."""
 DEPTH_MOST = 8
-ECHO_S, ECHO_MISSES = 0.5, 5
+ECHO_S = 0.5
+ECHO_MISSES = 5
 """The interval of the echo requests to `[cloud] probe`, and how many in a row must stay unanswered."""
 
 
@@ -87,9 +88,13 @@ class Uplinks:
     """Reports the faults of the cloud IP's device and of the devices that VMs may use."""
 
     def __init__(self, links: Links, observe: Callable[[UplinksChanged], None]) -> None:
-        self._links, self._observe = links, observe
-        self._device, self._probe, self._misses = "", "", 0
-        self._configured, self._changed = False, asyncio.Event()
+        self._links = links
+        self._observe = observe
+        self._device = ""
+        self._probe = ""
+        self._misses = 0
+        self._configured = False
+        self._changed = asyncio.Event()
         self._connected = frozenset[int]()
         self._told: UplinksChanged | None = None
 
@@ -97,7 +102,10 @@ class Uplinks:
         """Set the cloud IP's device and the address that must answer through it; '' if there is none."""
         self._configured = True
         if (device, probe) != (self._device, self._probe):
-            self._device, self._probe, self._misses, self._told = device, probe, 0, None
+            self._device = device
+            self._probe = probe
+            self._misses = 0
+            self._told = None
             self._changed.set()
 
     def report_changed_faults(self) -> None:
@@ -105,7 +113,8 @@ class Uplinks:
         if not self._configured:
             return
         topology = Topology(self._links.all_devices(), self._connected)
-        self._connected, faults = topology.connected, topology.faults_of_used_devices()
+        self._connected = topology.connected
+        faults = topology.faults_of_used_devices()
         if self._device and (link := self._links.find_by_name(self._device)):
             silent = f"{self._probe} does not answer" if self._misses >= ECHO_MISSES else ""
             faults |= {self._device: why} if (why := topology.device_fault(link) or silent) else {}

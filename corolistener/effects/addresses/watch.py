@@ -33,7 +33,10 @@ class Watch:
         conflict: Callable[[str], None],
         ask_ms: int,
     ) -> None:
-        self._speaker, self._device, self._ours, self._conflict = speaker, device, ours, conflict
+        self._speaker = speaker
+        self._device = device
+        self._ours = ours
+        self._conflict = conflict
         self._ask_s = ask_ms / 1000
         self._listeners = {
             kind: Listener(kind, self._on_frame_received) for kind in (frames.ETHERTYPE_ARP, frames.ETHERTYPE_IPV6)

@@ -38,7 +38,8 @@ class Listener:
     called."""
 
     def __init__(self, protocol: int, heard: Callable[[bytes], None]) -> None:
-        self._protocol, self._heard = protocol, heard
+        self._protocol = protocol
+        self._heard = heard
 
     def open(self) -> None:
         """Open the socket. Raises OSError if the process lacks CAP_NET_RAW, which packet sockets require."""

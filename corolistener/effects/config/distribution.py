@@ -68,7 +68,10 @@ class ConfigFile:
         worse: Callable[[bytes, bytes], str] = corosync_check.why_only_new_is_rejected,
     ) -> None:
         self.versions = Versions(path)
-        self._me, self._corosync, self._ours, self._worse = me, corosync, ours, worse
+        self._me = me
+        self._corosync = corosync
+        self._ours = ours
+        self._worse = worse
         self.on_replaced: Callable[[str], None] = lambda path: None
         """Called when a manual edit of corosync.conf is overwritten. The argument is the path of the edit's backup copy."""
         self.asking: Callable[[], Pull] = lambda: Pull(Path(path), me=me)
@@ -139,7 +142,9 @@ class ConfigFile:
         """Set the new version number in the running corosync, if the change needs no reload. `before` is the old file."""
         with contextlib.suppress(ConfigError, EffectError, CsError):  # if renumbering fails, corosync reloads the file instead
             after = await run_in_thread(self.versions.read_bytes)
-            old, new, ours = config_id(before), config_id(after), self._ours
+            old = config_id(before)
+            new = config_id(after)
+            ours = self._ours
             self._ours = new
             if old == ours and old.version != new.version and same_for_corosync(before, after):
                 await self._corosync.renumber_config(old.version, new.version)

@@ -56,7 +56,9 @@ class Formatting:
     """
 
     def __init__(self, path: str, layout: Layout) -> None:
-        self.path, self.layout, self.found = path, layout, ""
+        self.path = path
+        self.layout = layout
+        self.found = ""
         self.new = self._file = False
         self._device = RawDevice(path, "exclusive", LIMIT_S)
         self._seen: list[bytes] = []

@@ -44,7 +44,8 @@ class Heartbeat:
         self._device = RawDevice(path, "write", None, f"{run}/disk.daemon") if isinstance(path, str) else path
         self.path = self._device.path
         """The name of the disk. A change takes effect with the next beat."""
-        self._cluster, self._master = cluster, master
+        self._cluster = cluster
+        self._master = master
         self._layout: Layout | None = None
         self._tidy: tuple[Table, Cluster, str] | None = None
         self._beats = 0
@@ -61,7 +62,8 @@ class Heartbeat:
         device = bypass or self._device
         device.limit_s = action.within_ms / 1000 or None
         layout, image = await read_layout_and_table(device, self._layout)
-        self._layout, cell = layout, action.cell
+        self._layout = layout
+        cell = action.cell
         table = decode_slot_table(image, layout, self._device.path)
         if why := slots.why_disk_is_foreign(table, self._cluster(), cell.cluster if cell is not None else ""):
             raise EffectError(self._device.path, why)
@@ -80,7 +82,8 @@ class Heartbeat:
 
     async def _update_slot_table(self, device: Cells, layout: Layout, table: Table, owner: str) -> Table:
         """Return the table. The master first claims a new disk, and follows the changes of the nodelist."""
-        cluster, self._beats = self._cluster(), self._beats + 1
+        cluster = self._cluster()
+        self._beats = self._beats + 1
         if self._tidy == (table, cluster, owner) and self._beats % TIDY_BEATS:
             return table
         wanted = slots.table_for_nodelist(table, layout, cluster, owner)
@@ -96,7 +99,8 @@ class Heartbeat:
             full = len(list(table.used_slots())) == layout.slots
             why = f"all {layout.slots} are in use" if full else "the master gives it one when it reaches the disk"
             raise EffectError(self._device.path, f"this node has no slot: {why}")
-        now_s, slot = time.time(), table.nodes.index
+        now_s = time.time()
+        slot = table.nodes.index
         record = encode_cell(CELLS, cell, now_s)
         mail = [
             (layout.mail_cell(slot(each.node)), encode_cell(MAILS, each, now_s))
@@ -108,7 +112,9 @@ class Heartbeat:
 
 def decode_slots(image: Image, layout: Layout, table: Table) -> Reading:
     """Return what the slots contain."""
-    cells, unreadable, mail = [], [], []
+    cells = []
+    unreadable = []
+    mail = []
     for slot, node in sorted(table.used_slots(), key=lambda each: each[1]):
         cell, damaged = newest_record(map(image.sealed_cell, layout.record_cells(slot)), node, table)
         if cell is not None:

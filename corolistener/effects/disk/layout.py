@@ -38,10 +38,12 @@ from corolistener.wire.names import NAMES
 
 T = TypeVar("T")
 COPIES = 3
-SLOTS, SLOTS_MOST = 64, 255
+SLOTS = 64
+SLOTS_MOST = 255
 """The usual and the highest number of slots. The table of slots must fit into one cell."""
 FREE = NodeId(0)
-MAGIC, COUNT = 0, 1
+MAGIC = 0
+COUNT = 1
 """The indexes of the first two cells."""
 TITLE = b"corolistener heartbeat disk"
 HEADER = re.compile(re.escape(TITLE) + rb", format 1, ([1-9][0-9]{0,2}) slots\0+")
@@ -70,7 +72,8 @@ class Table:
         return ((slot, node) for slot, node in enumerate(self.nodes) if node != FREE)
 
 
-CELLS, MAILS = Codec(Cell, msgspec.json, NAMES), Codec(Mail, msgspec.json, NAMES)
+CELLS = Codec(Cell, msgspec.json, NAMES)
+MAILS = Codec(Mail, msgspec.json, NAMES)
 TABLES = Codec(Table, msgspec.json, {Table: "version name cluster addresses nodes inode"})
 
 
@@ -169,14 +172,18 @@ def newest_record(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[
     If most copies are damaged, the last one may be a late write, so there is no record.
     """
     found: Cell | None = None
-    damaged, before, intact = 0, b"", True
+    damaged = 0
+    before = b""
+    intact = True
     for copy in copies:
         if copy != before:  # usually all copies are equal
-            cell, before = decode_cell(CELLS, copy), copy
+            cell = decode_cell(CELLS, copy)
+            before = copy
             if cell is None or cell.node != node or (table.cluster and cell.cluster not in ("", table.cluster)):
                 intact = not copy
             else:
-                intact, found = True, cell if found is None or _is_newer_record(cell, found) else found
+                intact = True
+                found = cell if found is None or _is_newer_record(cell, found) else found
         damaged += not intact
     return found if damaged <= COPIES // 2 else None, damaged
 

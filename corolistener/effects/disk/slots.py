@@ -43,7 +43,8 @@ def plan_table_writes(
     """
     names = {node.id: (node.name or node.address).encode("ascii", "backslashreplace")[:NAME_MOST] for node in cluster.nodes}
     wanted = {COUNT: pad_to_cell(b"%d" % len(list(new.used_slots())))}
-    before, after = dict(old.used_slots()), dict(new.used_slots())
+    before = dict(old.used_slots())
+    after = dict(new.used_slots())
     for slot in sorted({*before, *after}):
         if before.get(slot) != after.get(slot):
             wanted |= dict.fromkeys((*layout.record_cells(slot), layout.mail_cell(slot)), EMPTY)

@@ -70,7 +70,8 @@ def read_slots(device: RawDevice) -> Survey:
 def watch_heartbeats(device: RawDevice, limit_s: float) -> tuple[Survey, set[NodeId]]:
     """Read until the heartbeat of every node has moved, but at most for `limit_s`. Also return the nodes that have moved."""
     last = read_slots(device)
-    first, moved = {slot.node: slot.cell for slot in last.slots}, set[NodeId]()
+    first = {slot.node: slot.cell for slot in last.slots}
+    moved = set[NodeId]()
     for _ in range(LOOKS):
         time.sleep(limit_s / LOOKS)
         last = read_slots(device)

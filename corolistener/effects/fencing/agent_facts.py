@@ -138,7 +138,8 @@ def _parse_parameters(root: "Element") -> tuple[Parameter, ...]:
         long = [name for it in each.iterfind("getopt") for name in re.findall(r"--([\w-]+)", it.get("mixed", ""))]
         names = dict.fromkeys(normalize_option_name(name) for name in (each.get("name"), each.get("obsoletes"), *long) if name)
         kind = "|".join(it.get("value", "") for it in each.iterfind("content/option")) or content.get("type", "")
-        default, text = content.get("default", ""), " ".join(each.findtext("shortdesc", "").split())
+        default = content.get("default", "")
+        text = " ".join(each.findtext("shortdesc", "").split())
         if names:
             found.append(Parameter(tuple(names), kind, default, each.get("required") == "1" and not default, text))
     return tuple(found)

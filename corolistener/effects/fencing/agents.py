@@ -29,17 +29,21 @@ from corolistener.errors import EffectError
 from corolistener.host.programs import Programs, describe_exit, explain_start_error
 from corolistener.ids import NodeId
 
-LINK_S, LOOK_S = 5.0, 0.02
+LINK_S = 5.0
+LOOK_S = 0.02
 """LINK_S: the seconds that a link may stay connected after the agent reports "off". LOOK_S: the seconds between checks."""
 END_S = 4.0
 """Maximum time needed to terminate a program after its timeout has expired (host/programs)."""
-METADATA_S, METADATA_BYTES = 10.0, 1 << 16
+METADATA_S = 10.0
+METADATA_BYTES = 1 << 16
 """The limits for an agent's metadata. METADATA_BYTES is the capacity of a pipe."""
 LATE_OFF_S = 20.0
 """How long a device may need for a command that a cancelled agent has sent: the default `power_timeout` of fence agents."""
-ON, OFF = 0, 2
+ON = 0
+OFF = 2
 POWERLESS = "does not cut the power, so its success proves nothing: use an agent for a BMC or a PDU, or a watchdog"
-MISTAKE, USAGE = "Failed: ", "Please use '-h' for usage"
+MISTAKE = "Failed: "
+USAGE = "Please use '-h' for usage"
 SHOWN = 300
 """Maximum length of an agent's last output line in a report, in characters."""
 SECRET = re.compile("pass|secret|token|key|community|auth|cred", re.IGNORECASE)
@@ -121,8 +125,11 @@ class FenceAgents:
         linked: Callable[[NodeId], Awaitable[bool]],
         tell: Tell,
     ) -> None:
-        self._agents, self._names, self._me = tuple(agents), dict(names), me
-        self._linked, self._tell = linked, tell
+        self._agents = tuple(agents)
+        self._names = dict(names)
+        self._me = me
+        self._linked = linked
+        self._tell = tell
         self._programs = Programs()
         self._turns: dict[NodeId, asyncio.Lock] = {}
         self._rising: dict[NodeId, asyncio.Task[None]] = {}
@@ -131,7 +138,8 @@ class FenceAgents:
 
     def configure(self, agents: Sequence[Agent], names: Mapping[NodeId, str]) -> None:
         """Set the fence agents and node names for subsequent actions."""
-        self._agents, self._names = tuple(agents), dict(names)
+        self._agents = tuple(agents)
+        self._names = dict(names)
 
     async def close(self) -> None:
         """Cancel all power-on attempts in progress, and log each of them. The fenced nodes stay off."""
@@ -343,7 +351,8 @@ class FenceAgents:
         """Wait until the node is no longer heard. Raises EffectError if it still is after LINK_S, or if the state of the links
         is unknown."""
         loop = asyncio.get_running_loop()
-        end, why = loop.time() + LINK_S, "corosync does not say whether a link to it is still connected"
+        end = loop.time() + LINK_S
+        why = "corosync does not say whether a link to it is still connected"
         try:
             async with asyncio.timeout(LINK_S + LOOK_S):
                 while await self._linked(node):

@@ -14,7 +14,8 @@ from corolistener.host.vm_addresses import resolve_vm_addresses
 
 FPING = ("fping", "--alive", "--retry=1", "--timeout=300", "--interval=1")
 """Reads its targets from standard input, and prints those that have answered. It gets IP addresses only, never a VM's name."""
-ALL_ALIVE, SOME_SILENT = 0, 1
+ALL_ALIVE = 0
+SOME_SILENT = 1
 LIMIT_S = 10.0
 
 

@@ -132,8 +132,13 @@ class Watchdog:
         keep: Callable[[int], bool] = lambda descriptor: False,
         forget: Callable[[], object] = lambda: None,
     ) -> None:
-        self._mode, self._device, self._timeout_ms, self._longer_than_ms = mode, device, timeout_ms, longer_than_ms
-        self._kept, self._keep, self._forget = kept, keep, forget
+        self._mode = mode
+        self._device = device
+        self._timeout_ms = timeout_ms
+        self._longer_than_ms = longer_than_ms
+        self._kept = kept
+        self._keep = keep
+        self._forget = forget
         self._thread = ThreadPoolExecutor(1, "watchdog", _set_realtime_priority)
         self._feeding: Future[Facts] | None = None
         self._taken: Taken | None = None

@@ -73,7 +73,8 @@ REFUSALS_MOST = 10
 """After this number of failed corrections, the node no longer announces the timeout that the BMC refuses."""
 UNANSWERED_MOST = 3
 """After this number of questions without an answer, the BMC's timer is set once in any case."""
-MAGIC, FOOD = b"V", b"\0"
+MAGIC = b"V"
+FOOD = b"\0"
 UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
 REMEDIES = {
@@ -192,7 +193,8 @@ class DeviceFile:
 
     def release(self) -> None:
         """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
-        descriptor, self._descriptor = self._require_descriptor(), None
+        descriptor = self._require_descriptor()
+        self._descriptor = None
         with contextlib.suppress(OSError):  # the device no longer exists, so there is nothing to stop
             os.write(descriptor, MAGIC)
         os.close(descriptor)
@@ -207,7 +209,8 @@ class DeviceFile:
             raise EffectError("take", f"{self._path} is already armed: {whose}")
 
     def _adopt_descriptor(self, kept: int, usual_ms: int) -> Taken:
-        self._descriptor, self._adopted = kept, True
+        self._descriptor = kept
+        self._adopted = True
         os.set_inheritable(kept, False)
         if self._module is not None and self._path == USUAL:
             self._path = os.readlink(f"/proc/self/fd/{kept}")

@@ -19,14 +19,18 @@ import msgspec
 from corolistener.core.model import mirrors
 from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, PingHost, ReportRestart
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.isolated import IsolatedVms
-from corolistener.effects.isolation import ability, block, freezer, life_signs, reconnection
+from corolistener.core.protocol.isolation_record import IsolatedVms
+from corolistener.effects.addresses import echo
+from corolistener.effects.isolation import ability, block, freezer, reconnection
 from corolistener.effects.isolation.ability import CALL_S, Ability
 from corolistener.errors import EffectError
 from corolistener.host import files, share_files, threads
+from corolistener.host.local_node import own_addresses
 from corolistener.host.nfs.cells import NfsCells
 from corolistener.host.nfs.client import Client, Server
 from corolistener.host.programs import Programs
+from corolistener.host.resolver import resolve_ring_addresses
+from corolistener.host.threads import run_in_thread
 
 T = TypeVar("T")
 CONFIRM_S = 6.0
@@ -102,7 +106,7 @@ class IsolationEffect:
                     await self._run_exclusively(self._unblock_storage_and_thaw)
                     self.open()
                 case PingHost():
-                    await life_signs.require_no_ping_answer(action.addresses)
+                    await require_no_ping_answer(action.addresses)
                 case ReportRestart():
                     await self._report_restart_to_servers(action)
         except OSError as error:
@@ -202,3 +206,27 @@ def _read_json_file(file: Path, kind: type[T]) -> T | None:
         return None
     except (OSError, ValueError, msgspec.DecodeError) as error:
         raise EffectError(str(file), f"{error}; reboot this node") from None
+
+
+# -- Pings a lost node before its locks are ended. A machine answers also without corosync and without a daemon.
+
+
+ROUNDS = 2
+ROUND_S = 0.1
+"""Short, because a VM that is starting reaches its image meanwhile."""
+ANY_DEVICE = ""
+
+
+async def require_no_ping_answer(addresses: Collection[str]) -> None:
+    """Raise OSError if another machine answers at one of these addresses or names."""
+    targets = await run_in_thread(partial(_resolve_remote_addresses, addresses))
+    for _ in range(ROUNDS):
+        if any(await asyncio.gather(*(echo.answers_ping(each, ANY_DEVICE, ROUND_S) for each in targets))):
+            raise OSError("the node answers a ping, so it may need its locks")
+
+
+def _resolve_remote_addresses(addresses: Collection[str]) -> list[str]:
+    """Resolve the addresses, and leave out those of this machine. A mount's `clientaddr` may be 0.0.0.0, which would reach this
+    machine."""
+    found = {each for known in resolve_ring_addresses(addresses).values() for each in known}
+    return [str(each) for each in found.difference(own_addresses()) if not each.is_unspecified]

@@ -16,7 +16,8 @@ from corolistener.host import realtime
 from corolistener.host.ticks import sleep_until_tick
 from corolistener.ids import Instant
 
-LOOK_S, IDLE_S = 0.5, 2.0
+LOOK_S = 0.5
+IDLE_S = 2.0
 """The interval of the looks at the keeper with a deadline or beats, and without."""
 MISSES_MOST = 4
 """The number of looks in which a new keeper must give its first sign of life."""
@@ -33,7 +34,8 @@ class Keeper:
     """
 
     def __init__(self, run: str, observe: Callable[[Event], None]) -> None:
-        self._run, self._observe = run, observe
+        self._run = run
+        self._observe = observe
         self.deadline = Instant(0)
         self.problem = self._unwritten = self._unstarted = ""
         self._permit: Permit | None = None
@@ -59,7 +61,8 @@ class Keeper:
 
     def set_deadline(self, deadline: Instant) -> None:
         """Write the deadline. If that fails, the keeper enforces the previous deadline."""
-        first, self.deadline = not self.deadline, deadline
+        first = not self.deadline
+        self.deadline = deadline
         self._needed.set()
         try:
             files.write_number(self._run, files.DEADLINE, deadline)
@@ -140,7 +143,8 @@ class Keeper:
         if self._child is not None and self._child.poll() is not None:
             self._child = None
         if self._is_keeper_alive():
-            self._misses, self._unstarted = 0, ""
+            self._misses = 0
+            self._unstarted = ""
         else:
             self._misses += 1
             self._spawn_keeper()

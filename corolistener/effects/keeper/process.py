@@ -19,9 +19,11 @@ from corolistener.effects.keeper.output import log_line
 from corolistener.host import realtime
 
 NAME = "corokeeper"
-LOOK_MS, IDLE_MS = 200, 1000
+LOOK_MS = 200
+IDLE_MS = 1000
 """The longest time between two looks with a deadline, and without one. A new deadline ends the second wait at once."""
-RETRY_FIRST_MS, RETRY_MOST_MS = 250, 30_000
+RETRY_FIRST_MS = 250
+RETRY_MOST_MS = 30_000
 
 
 def keeper_command(run: str, daemon: int = 0) -> list[str]:
@@ -39,7 +41,8 @@ class Watch:
 
     def __init__(self, run: str) -> None:
         self.run = run
-        self.deadline, self.held = 0, b""
+        self.deadline = 0
+        self.held = b""
         self.met = files.read_number(run, files.REPORT)
         self.child = self.attempted = self.retry_at = 0
         self.pause_ms = RETRY_FIRST_MS
@@ -54,7 +57,9 @@ class Watch:
         now = files.now_ms()  # before the deadline is read: a deadline that was renewed in time is never taken for expired
         deadline = files.read_number(self.run, files.DEADLINE)
         if deadline not in (None, self.deadline):
-            self.deadline, self.retry_at, self.pause_ms = deadline or 0, 0, RETRY_FIRST_MS
+            self.deadline = deadline or 0
+            self.retry_at = 0
+            self.pause_ms = RETRY_FIRST_MS
         if not self.armed or self.child:
             return LOOK_MS
         self.held = files.read_content(self.run, files.HELD) or self.held
@@ -67,7 +72,8 @@ class Watch:
             return min(left_ms, LOOK_MS)
         what = "giving up the master's role" if b'"serves":false' in self.held else "ending the service"
         log_line(f"the daemon's deadline passed {now - self.deadline} ms ago: {what}")
-        self.attempted, self.child = self.deadline, os.fork()
+        self.child = os.fork()
+        self.attempted = self.deadline
         if not self.child:
             ending.end_service_and_exit(self.run, self.held, self.deadline)
         return LOOK_MS
@@ -80,7 +86,8 @@ class Watch:
         if status == 0:
             self.met = self.attempted
         elif self.attempted == self.deadline:
-            self.retry_at, self.pause_ms = files.now_ms() + self.pause_ms, min(2 * self.pause_ms, RETRY_MOST_MS)
+            self.retry_at = files.now_ms() + self.pause_ms
+            self.pause_ms = min(2 * self.pause_ms, RETRY_MOST_MS)
         self._write_report(-files.now_ms() if status else self.attempted)
 
     def _write_report(self, number: int) -> None:
@@ -97,7 +104,8 @@ class Watch:
 def main(run: str, daemon: int) -> None:
     """Keep the deadline in the directory `run` until this keeper is no longer needed."""
     _set_name_and_priority()
-    watch, notified = Watch(run), _watch_run_directory(run)
+    watch = Watch(run)
+    notified = _watch_run_directory(run)
     if files.read_number(run, files.KILLED) is None:
         ending.write_number_or_log(run, files.KILLED, 0)  # there may be no free space later
     holds = _start_holding(watch)

@@ -19,7 +19,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from corolistener.host.resolver import parse_ip_address
 
-BEGIN, END = datetime.datetime(1970, 1, 1, 0, 0, 1), datetime.datetime(9999, 12, 31, 23, 59, 59)
+BEGIN = datetime.datetime(1970, 1, 1, 0, 0, 1)
+END = datetime.datetime(9999, 12, 31, 23, 59, 59)
 """The validity period of certificates. The end date means "never expires" (RFC 5280, 4.1.2.5). With a shorter period, a wrong
 system clock could make a certificate invalid, and libvirtd would then refuse to start."""
 SCALAR_BYTES = 31

@@ -18,7 +18,8 @@ from corolistener.errors import EffectError
 from corolistener.host import files, systemd
 from corolistener.host.hypervisor import libvirt_conf
 
-PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
+PKI = Path("/etc/pki")
+QEMU_CONF = Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"
 """The first line of each file that we write. PEM parsers skip it. debian/corolistener.postrm also checks for this line."""
 QEMU_GROUPS = ("libvirt-qemu", "qemu")

@@ -49,7 +49,9 @@ class Keyring:
     """
 
     def __init__(self, paths: Sequence[Path], conf: Path, me: NodeId) -> None:
-        self._paths, self._conf, self._me = paths, conf, me
+        self._paths = paths
+        self._conf = conf
+        self._me = me
         self._turn = threading.Lock()
         self._load_keys()
 
@@ -70,7 +72,8 @@ class Keyring:
                 self._load_keys()
 
     def _check_and_apply_step(self, rotation: Rotation) -> None:
-        document, made = parse(Versions(self._conf).read_bytes(), str(self._conf)), certificates.managed_credentials()
+        document = parse(Versions(self._conf).read_bytes(), str(self._conf))
+        made = certificates.managed_credentials()
         new = {path: key for path in self._paths for key in rotation.keys if key.name == keys.key_role(path) and path.exists()}
         for path, key in new.items():
             if why := _why_step_is_rejected(rotation.step, path, key, corosync_key_path(document)):

@@ -18,7 +18,7 @@ from corolistener.core.ledger.definitions import TEXT_MOST
 from corolistener.core.model.vm import Key
 from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition, SweepDefinitions
 from corolistener.core.protocol.events import DefinitionsListed, Outcome, Result
-from corolistener.effects import forgetting
+from corolistener.effects import retention
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.ids import VmName
@@ -114,7 +114,7 @@ class Definitions:
                 files.sync_directory(directory.parent)
             if path.parent.name != PREFIX + quote(name, safe=""):
                 files.write_atomically(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
-            forgetting.mark_in_use(path.parent)
+            retention.mark_in_use(path.parent)
             files.write_atomically(path, text, files.Owner(0o600), path.with_suffix(".new"))
         except OSError as error:
             raise EffectError("definition", files.describe_error(error, path)) from None
@@ -130,9 +130,9 @@ class Definitions:
                 for old in sorted(others, key=os.path.getmtime, reverse=True)[KEPT:]:
                     old.unlink()
                 if folder in used:
-                    forgetting.mark_in_use(folder)
+                    retention.mark_in_use(folder)
                 else:
-                    forgetting.mark_unused_or_remove(folder)
+                    retention.mark_unused_or_remove(folder)
 
     def _definition_path(self, name: VmName, definition: str) -> Path:
         return self._directory / _directory_name_for_vm(name) / (quote(definition, safe="") + SUFFIX)

@@ -23,7 +23,8 @@ class Reserve:
     """The reserve beside the file `ledger`. `in_use` is True from the first step that is given back until it is whole again."""
 
     def __init__(self, ledger: Path) -> None:
-        self._ledger, self._path = ledger, ledger.with_name(NAME)
+        self._ledger = ledger
+        self._path = ledger.with_name(NAME)
         self.in_use = False
 
     def refill(self) -> None:

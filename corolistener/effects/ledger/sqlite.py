@@ -74,7 +74,8 @@ class LedgerFile:
     """
 
     def __init__(self, directory: Path, place: Path | None = None) -> None:
-        self.directory, self.path = directory, directory / NAME
+        self.directory = directory
+        self.path = directory / NAME
         self._marked = place or self.path
         self._counter = rollback.Counter(self._marked.parent.with_name(f"{self._marked.parent.name}.mark"))
         self._reserve = Reserve(self.path)
@@ -131,7 +132,8 @@ class LedgerFile:
             copy.close()
         if copy.aside:
             raise EffectError("recall", f"{self.path}: {copy.aside[0][1]}, and it cannot be put aside")
-        self._version, self._serial = recalled.version, copy._serial
+        self._version = recalled.version
+        self._serial = copy._serial
         return recalled
 
     def _is_certainly_absent(self) -> bool:
@@ -258,7 +260,8 @@ class LedgerFile:
         # Read the marks before SQLite locks the file: `read_marks` closes a descriptor, which drops all our locks on the file.
         self._marks = rollback.read_marks(self._marked, "")
         db = self._ensure_connection()
-        schema, application = _read_integer_pragma(db, "user_version"), _read_integer_pragma(db, "application_id")
+        schema = _read_integer_pragma(db, "user_version")
+        application = _read_integer_pragma(db, "application_id")
         if application != APPLICATION or schema < 1:
             raise Damaged("it belongs to another program, or is truncated")
         if schema > SCHEMA:

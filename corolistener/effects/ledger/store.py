@@ -29,7 +29,8 @@ class Memory:
 
     def __init__(self, directory: str, run: str, aside: Aside) -> None:
         self._note = Path(run, NOTE)
-        self._file, self._aside = LedgerFile(Path(directory)), aside
+        self._file = LedgerFile(Path(directory))
+        self._aside = aside
         self._thread = ThreadPoolExecutor(1, "memory")
 
     async def load_ledger(self) -> LedgerRecalled:

@@ -38,7 +38,11 @@ class Traffic(NamedTuple):
 
 def read_traffic_counters(node: NodeId) -> Traffic:
     """Read the counters. Without knet, no link is connected. Blocks. Raises CsError."""
-    since, connected, received, pings, interval_ms = time.monotonic(), False, 0, 0, 0
+    since = time.monotonic()
+    connected = False
+    received = 0
+    pings = 0
+    interval_ms = 0
     with Cmap(Map.STATS) as counters, Cmap() as settings:
         for link in range(LINKS):
             key = f"{PREFIX}{node}.link{link}"

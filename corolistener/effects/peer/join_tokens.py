@@ -64,7 +64,8 @@ class Tokens:
         `scope` identifies the boot and the key. Tokens of another boot have another clock, and tokens of another key must not
         fetch the present key, so both are dropped.
         """
-        self._path, self._scope = path, scope
+        self._path = path
+        self._scope = scope
         with contextlib.suppress(OSError, msgspec.DecodeError):
             look = path.lstat()
             if (look.st_mode, look.st_uid) != (stat.S_IFREG | MODE, os.geteuid()):

@@ -22,10 +22,12 @@ from corolistener.host.threads import ThreadLimit, run_in_thread, start_thread
 from corolistener.host.ticks import When, sleep_until_tick
 from corolistener.ids import NodeId
 
-BUSY_S, AGAIN_S = 1.0, 0.01
+BUSY_S = 1.0
+AGAIN_S = 0.01
 """BUSY_S: the total seconds for retrying a request while corosync is busy. AGAIN_S: the seconds between two attempts."""
 LOOK_S = 1.0
-FRESH_S, STALE_S = 0.5, 30.0
+FRESH_S = 0.5
+STALE_S = 30.0
 """FRESH_S: the seconds that another node's request waits for corosync. STALE_S: the maximum age of the links sent instead."""
 QUERIES_MOST = 4
 """How many threads of one kind of query may wait for a corosync that hangs."""
@@ -128,7 +130,8 @@ class Links:
     """
 
     def __init__(self, awaited: Callable[[], Iterable[NodeId]], observe: Callable[[Linked], None]) -> None:
-        self._awaited, self._observe = awaited, observe
+        self._awaited = awaited
+        self._observe = observe
         self._told: tuple[NodeId, ...] = ()
 
     async def poll_forever(self, when: When) -> None:
@@ -164,7 +167,10 @@ class Survey:
         answers: Callable[[], Iterable[Answered]],
         observe: Callable[[LinksSurveyed], None],
     ) -> None:
-        self._me, self._wanted, self._answers, self._observe = me, wanted, answers, observe
+        self._me = me
+        self._wanted = wanted
+        self._answers = answers
+        self._observe = observe
         self._told: LinksSurveyed | None = None
 
     async def poll_forever(self, when: When) -> None:
@@ -216,7 +222,9 @@ class RingLinks:
     """
 
     def __init__(self, me: NodeId, version: Callable[[], object], observe: Callable[[RingLinksChanged], None]) -> None:
-        self._me, self._version, self._observe = me, version, observe
+        self._me = me
+        self._version = version
+        self._observe = observe
         self._addresses: Addresses = {}
         self._read: tuple[object, float] = (None, 0.0)
 
@@ -241,8 +249,10 @@ class RingLinks:
 
     async def _poll_degraded_links(self) -> RingLinksChanged:
         if self._are_addresses_stale():
-            version, now = self._version(), time.monotonic()
-            self._addresses, self._read = await run_in_thread(read_ring_addresses), (version, now)
+            version = self._version()
+            now = time.monotonic()
+            self._addresses = await run_in_thread(read_ring_addresses)
+            self._read = (version, now)
         if not self._has_several_links():
             return RingLinksChanged()
         return await run_in_thread(lambda: find_degraded_links(self._addresses, self._me))

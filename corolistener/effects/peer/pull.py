@@ -250,7 +250,8 @@ def ask_removal(wanted: Pull, me: NodeId) -> None:
 
     Raises RequestRefused with the reasons of all failures, or ConfigError if the local file or key is unusable.
     """
-    wanted, reasons = replace(wanted, leaver=me, me=me, newcomer=None, settings=None), list[str]()
+    wanted = replace(wanted, leaver=me, me=me, newcomer=None, settings=None)
+    reasons = list[str]()
     for address in itertools.chain(*_addresses_to_ask(wanted, _read_local_config(wanted))):
         found = query_other_nodes(replace(wanted, source=address))
         if found.answers:
@@ -355,7 +356,8 @@ async def _request_and_verify_answer(address: str, asker: Asker) -> Answered:
         frame = wire.frame(channel.seal_request(request))
         asked = time.time()
         writer.write(frame)
-        body, answered = await _receive_reply(reader, writer), time.time()
+        body = await _receive_reply(reader, writer)
+        answered = time.time()
     finally:
         writer.transport.abort()
     if isinstance(reply := channel.open_reply(body), wire.Refusal):
@@ -366,7 +368,8 @@ async def _request_and_verify_answer(address: str, asker: Asker) -> Answered:
     facts = _parse_received_config(address, file, asker)
     here = asker.wanted.me or await run_in_thread(lambda: find_own_node_id(facts.nodes))
     ahead_s = _minimum_clock_offset_s(file.clock_ms / 1000, asked, answered) if file.clock_ms else 0.0
-    which, hears = cluster_from_facts(facts, file.text).id, tuple(map(NodeId, file.hears))
+    which = cluster_from_facts(facts, file.text).id
+    hears = tuple(map(NodeId, file.hears))
     sent = (reply.keys, ahead_s, reply.settings, hears, reply.events, reply.shared)
     return Answered(address, NodeId(file.node), which, file.text, here, *sent)
 

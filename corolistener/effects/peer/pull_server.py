@@ -34,7 +34,8 @@ CLIENT_S = 5.0
 """Timeout of a whole exchange with a client. It equals the client's default timeout."""
 ADMIT_S = 90.0
 """Timeout of an exchange that changes the nodelist or the keys. It is long, because a joining node may wait for others."""
-IP_FREEBIND, IPV6_FREEBIND = 15, 78
+IP_FREEBIND = 15
+IPV6_FREEBIND = 78
 """Socket options (linux/in.h, linux/in6.h) that allow listening on an address that no interface has yet."""
 
 
@@ -91,8 +92,13 @@ class PullServer:
         self.copy: Callable[[str, str], bytes] = lambda uuid, sha256: b""
         """Returns a copy of a VM's belongings. Runs in a thread."""
         self.counts = Counts()
-        self._me, self._keys, self._current, self._settings, self._hears = me, keys, current, settings, hears
-        self._events, self._keyring = events, keyring
+        self._me = me
+        self._keys = keys
+        self._current = current
+        self._settings = settings
+        self._hears = hears
+        self._events = events
+        self._keyring = keyring
         self._servers: list[asyncio.Server] = []
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
 
@@ -274,7 +280,8 @@ class PullServer:
             facts = read_facts(parse(text))
         except (CorolistenerError, OSError) as error:
             raise Refused("no-file", f"this node cannot read its own file: {error}") from None
-        clock_ms, hears = int(time.time() * 1000), self._heard_nodes_or_empty()
+        clock_ms = int(time.time() * 1000)
+        hears = self._heard_nodes_or_empty()
         return wire.File(self._me, encoded(facts.cluster_name), facts.config_version, text, clock_ms, hears)
 
     def _heard_nodes_or_empty(self) -> tuple[NodeId, ...]:

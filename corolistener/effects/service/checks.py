@@ -28,9 +28,11 @@ USAGE = 2
 """The exit status of a hook that does not know a verb."""
 UNKNOWN_S = 5.0
 """The least pause after a check without a result, so that hooks that hang do not pile up."""
-SOON_S, SOON_TIMES = 0.05, 5
+SOON_S = 0.05
+SOON_TIMES = 5
 """The checks that follow the end of a main process, because systemd may learn of the end later than this daemon."""
-GREETINGS, GREETING_S = 10, 0.2
+GREETINGS = 10
+GREETING_S = 0.2
 """How many greetings, each after half an interval, replace the database's hook; and how long a greeting may take."""
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 """A message to which PostgreSQL replies with one byte, before any login and without a log entry."""
@@ -55,7 +57,9 @@ def interpret_unit_properties(unit: str, said: Mapping[str, str], restarts: str 
 
     A restart by systemd (Restart=) is a failure too. Otherwise a unit that crashes again and again would never move.
     """
-    state, result, count = said.get("ActiveState"), said.get("Result", "success"), said.get("NRestarts", "")
+    state = said.get("ActiveState")
+    result = said.get("Result", "success")
+    count = said.get("NRestarts", "")
     if state is None:
         return Seen(None, f"systemctl does not show the state of {unit}")
     if (
@@ -73,7 +77,9 @@ class Checks:
     """Runs one task for each duty that `wanted` lists. `every_s` is the pause between two checks."""
 
     def __init__(self, service: Service, wanted: Callable[[], dict[str, int]], observe: Callable[[DutyChecked], None]) -> None:
-        self._service, self._wanted, self._observe = service, wanted, observe
+        self._service = service
+        self._wanted = wanted
+        self._observe = observe
         self.every_s = 1.0
         self._tasks: dict[tuple[str, int], asyncio.Task[None]] = {}
         self._running = Programs()
@@ -93,7 +99,9 @@ class Checks:
         self.start_and_cancel_tasks()
 
     async def _check_duty_forever(self, duty: str, run: int) -> None:
-        seen, told, soon = Seen(None), None, 0
+        seen = Seen(None)
+        told = None
+        soon = 0
         while True:
             try:
                 seen = await (self._check_database() if duty == "database" else self._check_service(seen))

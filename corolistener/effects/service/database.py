@@ -24,8 +24,10 @@ class DatabaseReports:
     """Runs the hook's `status` periodically, and after each of its other verbs."""
 
     def __init__(self, service: Service, observe: Callable[[DatabaseSeen | DataReplaced], None]) -> None:
-        self._service, self._observe = service, observe
-        self._running, self._due = Programs(), asyncio.Event()
+        self._service = service
+        self._observe = observe
+        self._running = Programs()
+        self._due = asyncio.Event()
         service.database_ended = self._on_database_hook_ended
 
     def _on_database_hook_ended(self, lines: Sequence[str]) -> None:

@@ -30,7 +30,8 @@ T = TypeVar("T")
 PREFIX = ".lock.vmmgr."
 ATTEMPTS = 100
 LONGEST = 512
-AT_FDCWD, RENAME_EXCHANGE = -100, 2
+AT_FDCWD = -100
+RENAME_EXCHANGE = 2
 CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 LOOK = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 REMEDIES = {
@@ -47,7 +48,9 @@ class LockFiles:
     """Manages this node's lock files. `cleared` lists the stale files that `open` removed, as fields for a log entry."""
 
     def __init__(self, directory: str, node: int, boot: str) -> None:
-        self._directory, self._node, self._boot = directory, node, boot
+        self._directory = directory
+        self._node = node
+        self._boot = boot
         self._thread = ThreadPoolExecutor(1, "locks")
         self.cleared: Facts = ()
 

@@ -54,7 +54,8 @@ class Probes:
     """
 
     def __init__(self, needs: Needs, observe: Callable[[Event], None], known: Callable[[], tuple[str, ...]] = tuple) -> None:
-        self.needs, self._known = needs, known
+        self.needs = needs
+        self._known = known
         self._observe = observe
         self._thread = ThreadPoolExecutor(1, "probes")
 
@@ -85,7 +86,8 @@ class Probes:
 
 
 def _probe_needs(needs: Needs) -> Probed:
-    found, disk = find_unmet_needs(needs), why_state_disk_is_unusable(needs.state) if needs.state else ""
+    found = find_unmet_needs(needs)
+    disk = why_state_disk_is_unusable(needs.state) if needs.state else ""
     if disk and f"state directory {disk}" not in found:
         found += (f"state directory {disk}",)
     return Probed(found, disk)

@@ -22,7 +22,9 @@ AGAIN_S = 0.02
 
 class _Process:
     def __init__(self, parent: int, started: int) -> None:
-        self.parent, self.started = parent, started  # `started` counts clock ticks since the boot
+        self.parent = parent
+        # `started` counts clock ticks since the boot
+        self.started = started
 
 
 def kill_marked(mark: str, within_s: float) -> tuple[int, ...]:
@@ -39,8 +41,10 @@ def kill_marked(mark: str, within_s: float) -> tuple[int, ...]:
 
 def find_marked(mark: str) -> dict[int, int]:
     """Return the start time of each marked process and of each descendant, by pid. Skips this process and zombies."""
-    wanted, me = f"{MARK}={mark}".encode(), os.getpid()
-    processes, found = dict[int, _Process](), set[int]()
+    wanted = f"{MARK}={mark}".encode()
+    me = os.getpid()
+    processes = dict[int, _Process]()
+    found = set[int]()
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         process = _read_process_stat(pid)
         if process is None or pid == me:

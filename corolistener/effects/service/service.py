@@ -35,7 +35,10 @@ from corolistener.host.programs import Programs as Running
 STATUS_S = 10.0
 KILL_S = 2.0
 """Timeout for each step of killing the service: killing its processes directly, and running the hook's `kill` command."""
-RUNNING, NOT_RUNNING, TRY_LATER, CANNOT_RUN = 0, 3, 75, 127
+RUNNING = 0
+NOT_RUNNING = 3
+TRY_LATER = 75
+CANNOT_RUN = 127
 OUTPUT_MOST = 1000
 """Maximum number of characters of a hook's stderr that are logged. Only the end of longer output is kept."""
 UNFIT_S = 600.0
@@ -92,9 +95,12 @@ class Service:
         facts: Mapping[str, str] | None = None,
         say: Callable[..., None] = lambda code, **fields: None,
     ) -> None:
-        self._facts, self._say = dict(facts or {}), say
+        self._facts = dict(facts or {})
+        self._say = say
         self._failed: dict[str, tuple[float, str]] = {}
-        self._programs, self._corosync_conf, self._database = programs, corosync_conf, dict(database or {})
+        self._programs = programs
+        self._corosync_conf = corosync_conf
+        self._database = dict(database or {})
         self._mark = {processes.MARK: mark} if mark else {}
         self.database_ended: Callable[[list[str]], None] = lambda lines: None
         """Is called with the stderr of the database hook when it has changed something, even if it was cancelled."""
@@ -103,7 +109,9 @@ class Service:
 
     def configure(self, programs: Programs, database: Mapping[str, str], facts: Mapping[str, str] | None = None) -> None:
         """Set the hooks, database settings and hook variables for subsequent actions. Clears the recorded failures."""
-        self._programs, self._database, self._facts = programs, dict(database), dict(facts or {})
+        self._programs = programs
+        self._database = dict(database)
+        self._facts = dict(facts or {})
         self._failed.clear()
 
     def recent_follow_failures(self) -> tuple[str, ...]:
@@ -216,7 +224,8 @@ class Service:
             async with asyncio.timeout(KILL_S):
                 code, last = await self._run_and_log_hook("KillService", hook, "kill", {"reason": reason}, {})
         except TimeoutError:
-            code, last = TRY_LATER, f"no end within {KILL_S:.0f} s"
+            code = TRY_LATER
+            last = f"no end within {KILL_S:.0f} s"
         left = await asyncio.to_thread(self._kill_marked)
         if left:
             return Outcome(Result.FAILED, f"still running after SIGKILL: process {', '.join(map(str, left))}")
@@ -305,7 +314,8 @@ class Service:
         began = time.monotonic()
 
         def log_hook_result(status: int, lines: list[str]) -> None:
-            ms, output = round((time.monotonic() - began) * 1000), "\n".join(lines)[-OUTPUT_MOST:]
+            ms = round((time.monotonic() - began) * 1000)
+            output = "\n".join(lines)[-OUTPUT_MOST:]
             self._say("hook-ran", hook=os.path.basename(program), verb=verb, status=status, ms=ms, output=output)
             if "database_hook" in more and verb != "status":
                 self.database_ended(lines)

@@ -56,7 +56,8 @@ class UnitBus:
 
     def _connect(self) -> None:
         """Connect, and wait for the handshake here, because the timeout of a call does not limit that."""
-        library, end = _load_libsystemd(), time.monotonic() + ANSWER_US / 1e6
+        library = _load_libsystemd()
+        end = time.monotonic() + ANSWER_US / 1e6
         _raise_if_negative(library.sd_bus_open_system(ctypes.byref(self._bus)))
         _raise_if_negative(library.sd_bus_set_method_call_timeout(self._bus, ctypes.c_uint64(ANSWER_US)))
         while not _raise_if_negative(library.sd_bus_is_ready(self._bus)):

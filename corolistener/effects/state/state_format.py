@@ -25,7 +25,8 @@ SIZE_MOST = 64
 
 def check_and_record_format(directory: str) -> None:
     """Record the format in the state directory. Raises ConfigError if a newer version wrote the directory. Blocks."""
-    path, found = Path(directory, NAME), 0
+    path = Path(directory, NAME)
+    found = 0
     with contextlib.suppress(OSError, ValueError):
         found = int(files.read_limited(path, SIZE_MOST, follow=False)[0])
     if found > FORMAT:

@@ -10,7 +10,8 @@ from pathlib import Path
 from corolistener.errors import EffectError
 from corolistener.host import files
 
-TRIES, AGAIN_S = 20, 0.05
+TRIES = 20
+AGAIN_S = 0.05
 """Number and interval of lock attempts. Retries are needed because a killed daemon's child process holds the lock until
 exec."""
 

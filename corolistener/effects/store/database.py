@@ -35,7 +35,9 @@ class Database:
     """
 
     def __init__(self, place: str, limits: Limits, spool: bool = False) -> None:
-        self._place, self._limits, self._spool = place, limits, spool
+        self._place = place
+        self._limits = limits
+        self._spool = spool
         self._connection: Connection | None = None
 
     def insert_and_trim(self, rows: Sequence[Row]) -> int:

@@ -75,7 +75,8 @@ class Intake:
         for start in (self._last.stop if self._memory[self._last.start] else 0, 0):
             place = slice(start, start + len(line))
             if self._memory[place] == bytes(len(line)):
-                self._memory[place], self._last = line, place
+                self._memory[place] = line
+                self._last = place
                 return place
         return NOWHERE
 

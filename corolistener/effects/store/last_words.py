@@ -41,7 +41,8 @@ class WordsFile:
     """Writes a JSON object to the file `name`. When writes begin to fail, the writer thread passes the reason to `failed`."""
 
     def __init__(self, directory: str, failed: Callable[[str], None], name: str = NAME) -> None:
-        self._path, self._failed = Path(directory, name), failed
+        self._path = Path(directory, name)
+        self._failed = failed
         self._waiting: queue.SimpleQueue[bool] = queue.SimpleQueue()
         self._words: Mapping[str, object] = {}
         self._thread = threading.Thread(target=self._write_until_closed, name=name, daemon=True)
@@ -62,7 +63,8 @@ class WordsFile:
         self._thread.join(limit_s)
 
     def _write_until_closed(self) -> None:
-        failing, written = False, None
+        failing = False
+        written = None
         while self._waiting.get():
             try:
                 if (words := self._words) and words == written and not failing:
@@ -74,7 +76,8 @@ class WordsFile:
                 else:
                     self._path.unlink(missing_ok=True)
                     files.sync_directory(self._path.parent)
-                failing, written = False, words
+                failing = False
+                written = words
             except OSError as error:
                 if not failing:
                     self._failed(files.describe_error(error, self._path))

@@ -41,7 +41,8 @@ def delete_old_rows(run: Run) -> None:
 
 
 def _apply_event(run: Run, event: Row) -> None:
-    begin, fields = {"observer": event["node"], "since": event["time"]}, event["fields"]
+    begin = {"observer": event["node"], "since": event["time"]}
+    fields = event["fields"]
     if event["code"] in ("started", "stopped"):  # end the node's current states, because a new daemon reports them again
         for table in TABLES:
             run(f"UPDATE {table} SET until = :since WHERE {CURRENT}", begin)
@@ -53,7 +54,8 @@ def _apply_event(run: Run, event: Row) -> None:
         run(insert_statement("hook_run", row), row)
     else:
         for table, key, values in _states_begun_by(event):
-            row, where = begin | key | values, CURRENT + "".join(f" AND {name} = :{name}" for name in key)
+            row = begin | key | values
+            where = CURRENT + "".join(f" AND {name} = :{name}" for name in key)
             current = run(f"SELECT {', '.join(values)} FROM {table} WHERE {where}", row).fetchall() if values else []
             if tuple(values.values()) not in map(tuple, current):
                 run(f"UPDATE {table} SET until = :since WHERE {where}", row)

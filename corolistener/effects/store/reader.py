@@ -119,7 +119,8 @@ class Reader:
     """
 
     def __init__(self, place: str) -> None:
-        self._place, self._remote = place, "://" in place
+        self._place = place
+        self._remote = "://" in place
         with self._translate_errors():
             self._connection = _connect_to_postgresql(place) if self._remote else _connect_to_sqlite(place)
         try:
@@ -182,11 +183,9 @@ class Reader:
                 (node, each if self._remote else json.loads(each)) for node, each in self._run_query(sql, (time, time, *values))
             ]
 
-        found, nodes, vms = (
-            [],
-            select_answers("node"),
-            dict(select_answers("vm", "vm = ?", escape_for_database(vm)) if vm is not None else ()),
-        )
+        found = []
+        nodes = select_answers("node")
+        vms = dict(select_answers("vm", "vm = ?", escape_for_database(vm)) if vm is not None else ())
         for observer, cluster in select_answers("mastership"):
             before = self._select_events([("node = ? AND time <= ?", (observer, time))], "time DESC LIMIT 1")
             after = self._select_events([("node = ? AND time > ?", (observer, time))], "time LIMIT 1")

@@ -57,14 +57,20 @@ class Recorder:
     """
 
     def __init__(self, place: Place, limits: Limits, origin: Origin, say: Say, intake: Path | None = None) -> None:
-        self._place, self._limits, self._origin, self._say = place, limits, origin, say
-        self._process, self._numbers = secrets.token_hex(8), itertools.count(1)
+        self._place = place
+        self._limits = limits
+        self._origin = origin
+        self._say = say
+        self._process = secrets.token_hex(8)
+        self._numbers = itertools.count(1)
         self._waiting: queue.SimpleQueue[tuple[Queued, slice] | None] = queue.SimpleQueue()
         self._taken: list[tuple[Queued, slice] | None] = []
-        self._born_ns, self._adding = time.monotonic_ns(), threading.Lock()
+        self._born_ns = time.monotonic_ns()
+        self._adding = threading.Lock()
         self._refused = itertools.count()
         self._deleted = 0
-        self._closing, self._arrived = threading.Event(), threading.Event()
+        self._closing = threading.Event()
+        self._arrived = threading.Event()
         self._writer = threading.Thread(target=self._write_local_until_closed, name="store", daemon=True)
         self._mover = threading.Thread(target=self._move_to_remote_until_closed, name="store-remote", daemon=True)
         self._intake: Intake | None = None
@@ -108,7 +114,8 @@ class Recorder:
     # The following methods run in the thread that writes the local file.
 
     def _write_local_until_closed(self) -> None:
-        local, told = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote)), 0
+        local = _Attempts(self._place.local, self._limits, self._say, bool(self._place.remote))
+        told = 0
         while not (self._closing.is_set() and self._waiting.empty()):
             self._take_batch(local)
             rows = [self._event_to_row(each[0]) for each in self._taken if each is not None]
@@ -162,7 +169,9 @@ class Recorder:
     # The following methods run in the thread that moves events to the remote database.
 
     def _move_to_remote_until_closed(self) -> None:
-        remote, told, complete = _Attempts(self._place.remote, self._limits, self._say), 0, False
+        remote = _Attempts(self._place.remote, self._limits, self._say)
+        told = 0
+        complete = False
         while not complete:
             self._arrived.wait()
             self._arrived.clear()
@@ -189,7 +198,8 @@ class _Attempts:
     """Runs operations on one database. Logs the first failure, and the first success after failures."""
 
     def __init__(self, place: str, limits: Limits, say: Say, spool: bool = False) -> None:
-        self._database, self._say = Database(place, limits, spool), say
+        self._database = Database(place, limits, spool)
+        self._say = say
         self._why = ""
 
     def try_and_log(self, work: Callable[[Database], None]) -> bool:

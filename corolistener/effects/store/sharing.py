@@ -70,7 +70,8 @@ class Sent(msgspec.Struct, frozen=True, array_like=True):
 
 
 Question = Newest | Page | During | At
-_question, _sent = msgspec.msgpack.Decoder(Question), msgspec.msgpack.Decoder(Sent)
+_question = msgspec.msgpack.Decoder(Question)
+_sent = msgspec.msgpack.Decoder(Sent)
 
 
 def encode_query(question: Question) -> bytes:
@@ -109,7 +110,8 @@ def run_query(place: str, question: Question) -> Sent:
 
 
 def _events_during_incident(reader: Reader, question: During) -> Sent:
-    begin, first = incident_sort_key(question.incident), dict[int, Row]()
+    begin = incident_sort_key(question.incident)
+    first = dict[int, Row]()
     for each in reader.events_after_id(Wanted(codes=(LOSS, FAILURE, CLUSTER_STATE)), 0):
         fields = each["fields"]
         if (
@@ -118,7 +120,9 @@ def _events_during_incident(reader: Reader, question: During) -> Sent:
             else incident_sort_key(fields["incident"]) >= begin
         ):
             first.setdefault(each["node"], each)
-    preferred, others, complete = [], [], True
+    preferred = []
+    others = []
+    complete = True
     for start in first.values():
         span = reader.id_range_around(start, question.ms)
         some = reader.events_in_range(span, Wanted(codes=question.codes), MOST)

@@ -22,7 +22,8 @@ import libvirt
 
 from corolistener.host.threads import ThreadQueue, run_in_thread
 
-KEEPALIVE_S, KEEPALIVES = 1, 4
+KEEPALIVE_S = 1
+KEEPALIVES = 4
 """Interval and number of keepalives. libvirtd is considered lost after KEEPALIVE_S * KEEPALIVES + 1 seconds of silence."""
 LINES_WARM = 8
 LINES_MOST = 32
@@ -115,7 +116,8 @@ def wrap_errors_as_fault(work: Callable[[], T]) -> Callable[[], T]:
         try:
             return work()
         except libvirt.libvirtError as error:
-            why, number = libvirt_error_message(error), libvirt_error_code(error)
+            why = libvirt_error_message(error)
+            number = libvirt_error_code(error)
         raise Fault(why, number)
 
     return call_and_convert_error
@@ -139,7 +141,8 @@ class Lines:
     """
 
     def __init__(self, uri: str, hear: Hear) -> None:
-        self._uri, self._hear = uri, hear
+        self._uri = uri
+        self._hear = hear
         self._changed = threading.Condition()
         self._idle: list[Connection] = []
         self._count = 0
@@ -159,7 +162,8 @@ class Lines:
         self.kind = str(ear.getType())
         ends = register_event_callbacks(ear, self._hear)
         with self._changed:
-            self._ear, self._ends = ear, ends
+            self._ear = ear
+            self._ends = ends
             late = self._closed
         if late:
             self.close()
@@ -269,7 +273,8 @@ def register_event_callbacks(connection: Connection, hear: Hear) -> list[Callabl
     passed: dict[tuple[str, str, int], float] = {}
 
     def on_io_error(_c: object, domain: Domain, _path: str, alias: str, action: int, _o: object) -> None:
-        key, now = (domain.name(), alias, action), time.monotonic()
+        key = (domain.name(), alias, action)
+        now = time.monotonic()
         if key not in passed or now >= passed[key] + REFUSED_S:
             passed[key] = now
             hear(Told("refused", domain.name(), detail=action, path=alias))

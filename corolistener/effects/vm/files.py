@@ -41,7 +41,8 @@ class DefinitionFiles:
 
     async def wait_until_check_due(self) -> None:
         """Wait until a check is due: after EVERY_S, or sooner if a file was written."""
-        loop, written = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        written = asyncio.Event()
         await asyncio.sleep(LEAST_S)
         if self._inotify < 0:
             self._inotify = LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)

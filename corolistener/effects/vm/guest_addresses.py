@@ -31,7 +31,8 @@ class GuestAddresses:
     """Sends `AddressesSeen` to the core (`observe`) whenever the addresses have changed."""
 
     def __init__(self, uri: str, observe: Callable[[Event], None]) -> None:
-        self._uri, self._observe = uri, observe
+        self._uri = uri
+        self._observe = observe
         self._names: frozenset[VmName] = frozenset()
         self._due = asyncio.Event()
         self._task: asyncio.Task[None] | None = None

@@ -44,7 +44,8 @@ from corolistener.wire.names import NAMES
 
 PATIENCE_S = 2.0
 """For this time, the core is not told that a flush is pending."""
-ACTION_S, AGAIN_S = 10.0, 1.0
+ACTION_S = 10.0
+AGAIN_S = 1.0
 WORKERS_MOST = 16
 TURN_S = 0.5
 """For the same storages, at most WORKERS_MOST workers are younger than TURN_S. An older one may hang on the disk of one VM, and
@@ -90,7 +91,9 @@ class LateWrites:
         hangs: Callable[[VmName], bool] = lambda _: False,
     ) -> None:
         self._directory = Path(run, "writers") if run else None
-        self._observe, self._paths_of, self._spawn = observe, paths_of, spawn
+        self._observe = observe
+        self._paths_of = paths_of
+        self._spawn = spawn
         self._hangs = hangs
         self._programs = Programs()
         self._turns = defaultdict[frozenset[str], asyncio.Semaphore](lambda: asyncio.Semaphore(WORKERS_MOST))
@@ -148,7 +151,8 @@ class LateWrites:
             writer.flushed.set()
 
     def _register_writer(self, instance: ObservedInstance) -> None:
-        vm, old = instance.vm, self._writers.get(instance.vm.name)
+        vm = instance.vm
+        old = self._writers.get(instance.vm.name)
         writer = Writer(vm, instance.generation, tuple(self._paths_of(vm.name)))
         if writer == old:
             return

@@ -2,31 +2,37 @@
 
 import asyncio
 import ipaddress
+import os
 import socket
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from functools import partial
+from xml.etree import ElementTree
+
+import libvirt
 
 from corolistener.core.model.needs import limit_lacks
 from corolistener.core.model.vm import BridgeBlock, Capacity, Processor
-from corolistener.effects.vm.connections import Lines, call_libvirt_with_timeout
+from corolistener.effects.vm.connections import Connection, Lines, call_libvirt_with_timeout
 from corolistener.effects.vm.devices.networks import Networks, find_blocked_bridges, needs_with_missing_device
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.needs import ON_DISK, exists_on_this_node
+from corolistener.effects.vm.needs import KVM, ON_DISK, exists_on_this_node
 from corolistener.effects.vm.needs_of_libvirt import needs_missing_in_libvirt
-from corolistener.effects.vm.processor import read_processor
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId
 
-ASK_S, PROBE_S = 15.0, 3.0
+ASK_S = 15.0
+PROBE_S = 3.0
 
 
 class Room:
     """Measures this node's capacity for VMs."""
 
     def __init__(self, settings: VmSettings, me: NodeId, driver: Qemu) -> None:
-        self._settings, self._me, self._driver = settings, me, driver
+        self._settings = settings
+        self._me = me
+        self._driver = driver
         self._told: Capacity | None = None
         self._networks = Networks()
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
@@ -81,7 +87,8 @@ class Room:
         )
         if (capacity, needs) == (self._told, self.examined):
             return None
-        self._told, self.examined = capacity, needs
+        self._told = capacity
+        self.examined = needs
         return capacity
 
     async def _filter_in_threads(
@@ -136,3 +143,36 @@ def _disk_group_key(need: str) -> str:
     """
     kind, _, name = need.partition(" ")
     return " ".join([kind, *name.split("/")[1:-1][:2]])
+
+
+# -- Asks libvirt which processor a guest with `host-passthrough` gets on this node (core/placement/processors). Blocks.
+
+
+KNOWN_FEATURES = "/usr/share/libvirt/cpu_map/x86_features.xml"
+EXPANDED = libvirt.VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES | libvirt.VIR_CONNECT_BASELINE_CPU_MIGRATABLE
+
+
+def read_processor(connection: Connection) -> Processor | None:
+    """Return this node's processor as KVM offers it. Returns None without KVM, and on other architectures than x86."""
+    if not os.path.exists(KVM) or connection.getType() != "QEMU":
+        return None
+    try:
+        capabilities = ElementTree.fromstring(connection.getDomainCapabilities(virttype="kvm"))
+        model = capabilities.find("cpu/mode[@name='host-model'][vendor]")
+        if model is None:
+            return None
+        cpu = ElementTree.Element("cpu")
+        cpu.extend(model)
+        xml = ElementTree.tostring(cpu, "unicode")
+        expanded = ElementTree.fromstring(connection.baselineHypervisorCPU(None, None, None, "kvm", [xml], EXPANDED))
+    except libvirt.libvirtError:
+        return None
+    features = frozenset(each.attrib["name"] for each in expanded.iterfind("feature[@policy='require']"))
+    return Processor(model.findtext("vendor", ""), features, _known_features() - features)
+
+
+def _known_features() -> frozenset[str]:
+    try:
+        return frozenset(each.attrib["name"] for each in ElementTree.parse(KNOWN_FEATURES).iterfind("feature"))
+    except (OSError, ElementTree.ParseError):
+        return frozenset()

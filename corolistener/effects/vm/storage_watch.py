@@ -30,9 +30,11 @@ from corolistener.host.mounts.tables import escape_unprintable
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import NodeId, VmName
 
-EVERY_S, HANG_S = 3.0, 8.0
+EVERY_S = 3.0
+HANG_S = 8.0
 """The interval of the tests, and how long one request may take. Their sum must be below NOTICE_MS (core/vms/outages)."""
-SLOW_S, SLOW_REQUESTS = 0.5, 3
+SLOW_S = 0.5
+SLOW_REQUESTS = 3
 FULL = 0.05
 ROOMY = 0.06
 """A storage is nearly full below the first share of free space, and until it exceeds the second."""
@@ -43,7 +45,8 @@ DISKS_MOST = 32
 HANGS = f"it hangs: no answer within {HANG_S:g} s"
 WAITING = (HANGS, storage_probe.NO_SERVER)
 """The failures in which requests wait."""
-CEPH, MONITOR_PORTS = "rbd", ("6789", "3300")
+CEPH = "rbd"
+MONITOR_PORTS = ("6789", "3300")
 NO_MIRRORS = (mirrors.DIRECTORY, storage_probe.NO_DEVICE)
 """The finding of a node without `mirror_group`. It does not reach that storage, but nothing has failed."""
 
@@ -109,7 +112,8 @@ class Worker:
 
     async def _await_test_result(self, connection: socket.socket) -> bytes:
         """Follow the test's requests, and return its answer. Raises TimeoutError, OSError."""
-        loop, before = asyncio.get_running_loop(), self._slow_requests
+        loop = asyncio.get_running_loop()
+        before = self._slow_requests
         while True:
             asked_at = loop.time()
             async with asyncio.timeout(HANG_S):
@@ -157,7 +161,10 @@ class StorageWatch:
         changed: Callable[[], None],
         definition: Callable[[VmName, str], bytes],
     ) -> None:
-        self._settings, self._me, self._observe, self._changed = settings, me, observe, changed
+        self._settings = settings
+        self._me = me
+        self._observe = observe
+        self._changed = changed
         self._definition = definition
         self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._read_disks_on_storage)
         self._found: dict[str, str] = {}
@@ -194,7 +201,10 @@ class StorageWatch:
 
     async def _test_storage_forever(self, storage: str) -> None:
         lock = self._settings.locks and f"{self._settings.locks}/storage-{zlib.crc32(storage.encode()):08x}"
-        worker, last, inputs, disks = Worker(lock, partial(self._record_test_result, storage, "")), None, object(), Disks()
+        worker = Worker(lock, partial(self._record_test_result, storage, ""))
+        last = None
+        inputs = object()
+        disks = Disks()
         with contextlib.closing(worker), contextlib.closing(Mount()) as mount:
             while True:
                 if path := self._path_to_test(storage):
@@ -226,7 +236,8 @@ class StorageWatch:
 
     def _record_test_result(self, storage: str, why: str) -> None:
         why = escape_unprintable(why)[:WHY_MOST]
-        before, self._found[storage] = self._found.get(storage), why
+        before = self._found.get(storage)
+        self._found[storage] = why
         self._news.set()
         if why != (before or ""):
             self._report_storage_health()
@@ -255,7 +266,8 @@ class StorageWatch:
         if self._path_to_test(storage) == storage_probe.BACKING:
             used = [name for row in using for name in sorted(needs.mirrors_of(row.vm))]
             return [(names.volume_path(self._settings.mirror_group, name), True) for name in used[:DISKS_MOST]], rows
-        found, complete = Disks(), True
+        found = Disks()
+        complete = True
         for row in [row for row in using if row.vm.definition][:DISKS_MOST]:
             try:
                 found += self._disks_of(storage, row.vm.name, row.vm.definition)

@@ -22,7 +22,8 @@ LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
 """The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
 LOCKING_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "ceph", "ext4", "xfs", "btrfs", "tmpfs", "overlay"})
 """Those whose locks hold for everybody who has the file. Only nodes on one kernel can share a local one."""
-LEASE_MS, WATCH_MS = 90_000, 30_000
+LEASE_MS = 90_000
+WATCH_MS = 30_000
 """The default lease of Linux's NFS server, and Ceph's default osd_client_watch_timeout."""
 
 
@@ -88,7 +89,8 @@ def _is_disk_in_directory(disk: Disk, directory: str) -> bool:
 
 
 def _is_path_within(place: str, directory: str) -> bool:
-    path, top = os.path.normpath(place), os.path.normpath(directory)
+    path = os.path.normpath(place)
+    top = os.path.normpath(directory)
     return path == top or path.startswith(top.rstrip("/") + "/")
 
 

@@ -50,7 +50,9 @@ class Upkeep:
     def __init__(
         self, me: NodeId, told: Tell, spawn: Callable[[Coroutine[Any, Any, None]], None], definition: starting.Text
     ) -> None:
-        self._me, self._told, self._spawn = me, told, spawn
+        self._me = me
+        self._told = told
+        self._spawn = spawn
         self._discarding: set[VmName] = set()
         self._definition = definition
         self._paused_at: dict[VmName, float] = {}

@@ -15,14 +15,18 @@ from corolistener.errors import EffectError
 from corolistener.host.programs import Program, Programs, describe_exit, explain_start_error
 from corolistener.host.threads import run_in_thread
 
-CHANGE_S, STATUS_S, RELEASE_S = 45.0, 15.0, 20.0
+CHANGE_S = 45.0
+STATUS_S = 15.0
+RELEASE_S = 20.0
 
 
 class StorageHook:
     """Changes and lists the volumes in `groups`. `listed` is called after each attempt to list them."""
 
     def __init__(self, hook: str, groups: Sequence[str], listed: Callable[[], None]) -> None:
-        self._hook, self._groups, self._listed = hook, tuple(groups), listed
+        self._hook = hook
+        self._groups = tuple(groups)
+        self._listed = listed
         self._programs = Programs()
         self._reached: frozenset[str] = frozenset()
         self._volumes: frozenset[str] = frozenset()

@@ -14,7 +14,8 @@ from corolistener.core.model.xapi import Checkpoint, HostEntry, Liveset, Pool
 from corolistener.wire.codec import Codec
 from corolistener.wire.names import NAMES
 
-CHECKPOINT, LIVESET = "xapi.checkpoint", "xapi.liveset"
+CHECKPOINT = "xapi.checkpoint"
+LIVESET = "xapi.liveset"
 CHECKPOINTS = Codec(Checkpoint, msgspec.json, NAMES)
 FLAGS = ("liveness", "master", "statefile_access", "statefile_corrupted", "excluded")
 LATENCIES = ("statefile_latency", "heartbeat_latency", "Xapi_healthcheck_latency")

@@ -123,7 +123,8 @@ async def set_pool_state(device: RawDevice, pool: Pool, state: PoolState) -> Non
 
 async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     """Write a new file with the state INIT. The header is last, so an interrupted attempt leaves none. Raises EffectError."""
-    layout, first = Layout(len(pool.hosts)), first_heartbeat_cell(pool)
+    layout = Layout(len(pool.hosts))
+    first = first_heartbeat_cell(pool)
     size = (await device.write_then_read()).size
     if size < first:
         raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {first * CELL // 1024} KiB")

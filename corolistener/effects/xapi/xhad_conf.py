@@ -17,7 +17,9 @@ from corolistener.host.corosync_conf import Versions
 from corolistener.host.resolver import parse_ip_address, resolve_ring_addresses
 from corolistener.ids import NodeId
 
-BYTES_MOST, HOSTS_MOST, SECONDS_MOST = 1 << 20, 64, 86_400
+BYTES_MOST = 1 << 20
+HOSTS_MOST = 64
+SECONDS_MOST = 86_400
 UUID = re.compile(r"([0-9a-f]{8})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{4})-?([0-9a-f]{12})")
 PARAMETERS = {
     "HeartbeatInterval": "",
@@ -71,10 +73,8 @@ def _parse_config(path: str, root: Element) -> XhadConf:
     if root.tag != "xhad-config" or root.get("version") != "1.0":
         found = f"<{root.tag[:60]}> with version {root.get('version', '')[:20]!r}"
         raise ValueError(f"expected <xhad-config> with version '1.0', found {found}")
-    common, local = (
-        _require_one_child(root, "common-config"),
-        _require_one_child(_require_one_child(root, "local-config"), "localhost"),
-    )
+    common = _require_one_child(root, "common-config")
+    local = _require_one_child(_require_one_child(root, "local-config"), "localhost")
     hosts = sorted((_parse_uuid_child(each, "HostID"), _parse_host_address(each)) for each in common.findall("host"))
     if not 1 <= len(hosts) <= HOSTS_MOST:
         raise ValueError(f"<common-config> has {len(hosts)} <host>, expected 1 to {HOSTS_MOST}")
@@ -82,7 +82,8 @@ def _parse_config(path: str, root: Element) -> XhadConf:
     for name, values in (("HostID", uuids), ("IPaddress", addresses)):
         if twice := [each for each in values if values.count(each) > 1]:
             raise ValueError(f"<{name}> {twice[0]} is in more than one <host>")
-    me, state_file = _parse_uuid_child(local, "HostID"), _child_text(local, "StateFile")
+    me = _parse_uuid_child(local, "HostID")
+    state_file = _child_text(local, "StateFile")
     if me not in uuids:
         raise ValueError(f"<HostID> {me} of <localhost> is in no <host>")
     if not state_file.startswith("/") or not state_file.isprintable():

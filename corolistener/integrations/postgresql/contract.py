@@ -5,7 +5,10 @@ import sys
 import time
 from collections.abc import Callable
 
-FAILED, USAGE, NOT_PRIMARY, LATER = 1, 2, 3, 75
+FAILED = 1
+USAGE = 2
+NOT_PRIMARY = 3
+LATER = 75
 
 
 class Failure(Exception):

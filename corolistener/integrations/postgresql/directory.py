@@ -62,8 +62,11 @@ class Directory:
     """A data directory, which need not exist yet, with the settings of `[database]`. Raises Failure if it has no owner."""
 
     def __init__(self, path: str, unit: str = "", port: str = "5432", user: str = "", password_file: str = "") -> None:
-        self.path, self.unit, self.port = os.path.normpath(path), unit, port
-        self.user, self.password_file = user, password_file
+        self.path = os.path.normpath(path)
+        self.unit = unit
+        self.port = port
+        self.user = user
+        self.password_file = password_file
         self._lock: int | None = None
         owned = self.path if os.path.exists(self.path) else os.path.dirname(self.path)
         if not os.path.exists(owned):
@@ -97,7 +100,9 @@ class Directory:
         if os.geteuid() != 0:
             yield
             return
-        group, groups, home = os.getegid(), os.getgroups(), os.environ.get("HOME", "/")
+        group = os.getegid()
+        groups = os.getgroups()
+        home = os.environ.get("HOME", "/")
         os.environ["HOME"] = self.owner.pw_dir  # libpq gives up TLS if it may not look for certificates there
         os.initgroups(self.owner.pw_name, self.owner.pw_gid)
         os.setegid(self.owner.pw_gid)

@@ -20,7 +20,8 @@ def follow(data: Directory, anew: bool = False) -> None:
     if postmaster.accepts_writes(data):
         postmaster.stop(data)
     # The server starts before there is a primary, because the master compares it with its own before the promotion.
-    address, damage = fact_from_daemon("PRIMARY"), _start_or_report_damage(data, anew)
+    address = fact_from_daemon("PRIMARY")
+    damage = _start_or_report_damage(data, anew)
     primary = _query_primary(data, address)
     system = data.system_identifier()
     if not data.cluster_system_identifier() or system in ("", primary.system) or anew:
@@ -119,7 +120,9 @@ def _stream_or_replace_data(data: Directory, primary: Server, anew: bool) -> boo
 
 def _why_diverged(data: Directory, me: Server, primary: Server) -> str:
     """Return why this server has what the primary lacks; '' if it has not. Raises Failure if the primary is the stale one."""
-    shared, mine, theirs = fork_position(me.history, primary.history), me.history[-1], primary.history[-1]
+    shared = fork_position(me.history, primary.history)
+    mine = me.history[-1]
+    theirs = primary.history[-1]
     if mine != theirs and (theirs in me.history or (theirs.tag and theirs.term < mine.term)):
         raise Failure(f"the server at {primary.address} has missed the last promotion, so this data is not replaced", LATER)
     if shared == END and me.replayed > primary.position:

@@ -12,7 +12,8 @@ from corolistener.integrations.postgresql.directory import Directory, read_text_
 
 START_S = 45
 CHECKPOINT_S = 300
-QUIT_S, KILL_S = 0.5, 1.0
+QUIT_S = 0.5
+KILL_S = 1.0
 SENDING_S = 3.0
 """How long a primary may send its last checkpoint to its standbys. It would wait a minute for one that is cut off."""
 LOG_TAIL = 1 << 15
@@ -81,7 +82,8 @@ def start_as_standby(data: Directory, within_s: int = START_S) -> None:
     """Start the server as a standby unless it runs, and wait until it accepts connections. Raises Failure."""
     if data.has_marker("rewinding"):
         raise Damaged("pg_rewind has not finished, or a copy has not: the data needs a new copy from a primary")
-    log, said = _log_file_path(data), ""
+    log = _log_file_path(data)
+    said = ""
     offset = os.path.getsize(log) if os.path.exists(log) else 0
     if find_running_server(data) is None:
         try:

@@ -20,7 +20,11 @@ class Ended(NamedTuple):
         """The first error in the output. The last line of pg_basebackup is only about its clean-up."""
         lines = [line.strip() for line in (self.err or self.out).splitlines() if line.strip()]
         errors = [line for line in lines if re.search(r"\b(error|fatal):", line, re.IGNORECASE)]
-        return errors[0] if errors else lines[-1] if lines else f"exit {self.code}"
+        if errors:
+            return errors[0]
+        if lines:
+            return lines[-1]
+        return f"exit {self.code}"
 
 
 def run_postgresql_program(data: Directory, name: str, *words: str, stdin: str = "") -> Ended:

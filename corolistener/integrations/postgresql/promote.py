@@ -25,7 +25,9 @@ def promote(data: Directory) -> None:
     if postmaster.find_running_server(data) is None and known.lineage.system and not data.has_marker("rewinding"):
         # a foreign database is not even started
         _raise_if_objection(promotion.identity_objection(survey.server_state_from_disk(data), known))
-    peers, began, told = _Peers(data, known.others), time.monotonic(), ""
+    peers = _Peers(data, known.others)
+    began = time.monotonic()
+    told = ""
     while True:
         peers.start_queries(absent_too=bool(told))
         with _start_server_and_connect(data) as local:

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from corolistener.integrations.postgresql import kept, postmaster, programs, requirements, resync
+from corolistener.integrations.postgresql import postmaster, programs, replaced_data, requirements, resync
 from corolistener.integrations.postgresql.connection import Link
 from corolistener.integrations.postgresql.contract import Failure
 from corolistener.integrations.postgresql.directory import Directory, read_text_or_empty
@@ -172,11 +172,13 @@ def _back_up_and_remove_data(data: Directory, empty: bool) -> None:
     postmaster.stop(data)
     if empty and not data.has_no_user_data():
         raise Failure(f"{data.path} is not empty any more")
-    kept.require_room_for_backup(data)
+    replaced_data.require_room_for_backup(data)
     if empty:
-        kept.back_up_data(data, kept.Loss(), "the empty database of the installation", in_place=False)
+        replaced_data.back_up_data(data, replaced_data.Loss(), "the empty database of the installation", in_place=False)
     else:
-        kept.back_up_data(data, kept.Loss(None, None), "another database, replaced by `database setup`", in_place=False)
+        replaced_data.back_up_data(
+            data, replaced_data.Loss(None, None), "another database, replaced by `database setup`", in_place=False
+        )
     resync.remove_data(data)
 
 

@@ -7,13 +7,16 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from corolistener.core.model.sizes import format_bytes
-from corolistener.integrations.postgresql import kept, postmaster, programs, survey
+from corolistener.integrations.postgresql import postmaster, programs, replaced_data, survey
 from corolistener.integrations.postgresql.connection import Link, NoAnswer, connection_string
 from corolistener.integrations.postgresql.contract import Failure, fact_from_daemon
 from corolistener.integrations.postgresql.directory import Directory
 from corolistener.integrations.postgresql.upstream import LIMITS
 
-OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
+OK = "ok"
+NOTE = "note"
+WARNING = "warning"
+ERROR = "error"
 SETUP = "`corolistener database setup`"
 ANSWER_S = 0.7
 """`corolistener check` waits only about a second."""
@@ -151,11 +154,11 @@ def _access_findings(data: Directory, address: str, mine: dict[str, str]) -> Ite
 
 
 def _kept_data_findings(data: Directory) -> Iterator[Finding]:
-    for each in kept.list_backups(data):
+    for each in replaced_data.list_backups(data):
         commits = "an unknown number of" if each.transactions is None else each.transactions
         text = f"replaced data with {commits} commits of its own is kept in {each.path}: `corolistener database kept`"
         yield NOTE if each.transactions == 0 else WARNING, text
     if os.path.isdir(data.path):
         room = os.statvfs(data.path)
-        if (free := room.f_bavail * room.f_frsize) < kept.RESERVE:
+        if (free := room.f_bavail * room.f_frsize) < replaced_data.RESERVE:
             yield WARNING, f"only {format_bytes(free)} are free in {data.path}"

@@ -5,11 +5,11 @@ import os
 import shutil
 
 from corolistener.core.model.databases import END, History, Server, fork_position
-from corolistener.integrations.postgresql import kept, postmaster, programs, timelines, upstream
+from corolistener.integrations.postgresql import postmaster, programs, replaced_data, timelines, upstream
 from corolistener.integrations.postgresql.connection import Link, NoAnswer, connection_string
 from corolistener.integrations.postgresql.contract import Failure, log_line
 from corolistener.integrations.postgresql.directory import Directory, fsync_path, list_directory, read_text_or_empty
-from corolistener.integrations.postgresql.kept import Loss
+from corolistener.integrations.postgresql.replaced_data import Loss
 
 STAGE = ".incoming"
 """pg_basebackup needs empty directories. A mount point is not empty and cannot be renamed, so it writes into this one."""
@@ -29,11 +29,11 @@ def rewind_or_copy(data: Directory, primary: Server, me: Server, why: str, rewin
     # A rewind that discards no commit replaces nothing that a user wrote. Neither does the replacement of an unused copy.
     keeping = bool(loss.transactions) or not (data.has_marker("copied") or (rewinding and loss.transactions == 0))
     if keeping:
-        kept.require_room_for_backup(data)
+        replaced_data.require_room_for_backup(data)
     _require_replication_access(data, primary.address)
     postmaster.stop(data)
     if keeping:
-        kept.back_up_data(data, loss, why, in_place=rewinding)
+        replaced_data.back_up_data(data, loss, why, in_place=rewinding)
     data.write_marker("rewinding", durable=True)
     if loss.transactions != 0:
         log_line("discarded transactions={} bytes={}".format(*("unknown" if each is None else each for each in loss)))
@@ -139,7 +139,7 @@ def _load_or_store_data_places(data: Directory) -> dict[str, str]:
     try:
         found = dict(json.loads(read_text_or_empty(data.path_beside("rewinding"))))
     except (ValueError, TypeError):
-        found = kept.data_directories(data)
+        found = replaced_data.data_directories(data)
         data.write_marker("rewinding", json.dumps(found), durable=True)
     return found
 
@@ -151,7 +151,7 @@ def copy_from_primary(data: Directory, primary: Server) -> None:
     if not data.has_marker("rewinding") and list_directory(data.path):
         raise Failure(f"{data.path} holds files but no database: move them away, and this node gets a copy")
     postmaster.kill(data)
-    kept.finalize_backup(data)
+    replaced_data.finalize_backup(data)
     data.ensure_owned_directory(data.path)
     data.run_with_root_fallback(lambda: os.lchown(os.path.realpath(data.path), data.owner.pw_uid, data.owner.pw_gid))
     os.chmod(data.path, 0o750 if os.stat(data.path).st_mode & 0o777 == 0o750 else 0o700)

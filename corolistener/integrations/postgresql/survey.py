@@ -49,12 +49,19 @@ def query_server(link: Link, about: Server) -> Answer:
         [(received, replayed, paused, waits, receiver, standby, names, commit)] = link.execute(RECOVERY)
     else:
         received = replayed = paused = waits = receiver = None
-        standby, names, commit = link.query_value("SHOW in_hot_standby") == "on", "", ""
+        standby = link.query_value("SHOW in_hot_standby") == "on"
+        names = ""
+        commit = ""
     [(system, timeline, end, _)] = link.execute("IDENTIFY_SYSTEM")
     text = link.execute(f"TIMELINE_HISTORY {int(timeline)}")[0][1] if int(timeline) > 1 else ""
-    state = databases.STREAMING if receiver else databases.STANDBY
+    if not standby:
+        state = databases.PRIMARY
+    elif paused:
+        state = databases.PAUSED
+    else:
+        state = databases.STREAMING if receiver else databases.STANDBY
     server = about._replace(
-        state=databases.PRIMARY if not standby else databases.PAUSED if paused else state,
+        state=state,
         system=system,
         history=timelines.parse_history(text if isinstance(text, str) else bytes(text).decode(errors="replace"), int(timeline)),
         position=parse_lsn(end),

@@ -31,7 +31,10 @@ def format_lsn(at: int) -> str:
 
 def parse_history(text: str, timeline: int) -> History:
     """Return the history that the file of `timeline` describes. Each line has a parent and the position where it ended."""
-    branches, begins, term, tag = list[Branch](), 0, 0, ""
+    branches = list[Branch]()
+    begins = 0
+    term = 0
+    tag = ""
     mark = None
     for line in text.splitlines():
         if switch := SWITCH.match(line):

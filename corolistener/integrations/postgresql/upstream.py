@@ -47,11 +47,14 @@ def stream_until(data: Directory, local: Link, source: Server, done: Callable[[s
     elif done(now):
         return
     _clear_slot_setting_if_missing(data, local, source.address)
-    progress, since, nudged = (now.server.replayed, now.server.history), time.monotonic(), time.monotonic()
+    progress = (now.server.replayed, now.server.history)
+    since = time.monotonic()
+    nudged = time.monotonic()
     while not done(now):
         _unblock_replay(data, local, now)
         if now.blocked or progress != (now.server.replayed, now.server.history):
-            progress, since = (now.server.replayed, now.server.history), time.monotonic()
+            progress = (now.server.replayed, now.server.history)
+            since = time.monotonic()
         if time.monotonic() > max(since, nudged) + NUDGE_S:
             _require_next_wal_available(data, source, now.server)
             if nudged <= since or not now.receiver:
@@ -93,7 +96,8 @@ def why_replay_is_paused(data: Directory, local: Link) -> str:
         for line in programs.run_postgresql_program(data, "pg_controldata", data.path).out.splitlines()
     )
     for key, name in LIMITS.items():
-        here, there = int(local.query_value("select current_setting(%s)", name)), int(said.get(key, 0))
+        here = int(local.query_value("select current_setting(%s)", name))
+        there = int(said.get(key, 0))
         if here < there:
             return f"the replay is paused: {name} is {here} here and {there} on the primary. Raise it, and restart this server"
     return "the replay is paused: `select pg_wal_replay_resume()` resumes it"

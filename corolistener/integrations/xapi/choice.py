@@ -88,7 +88,8 @@ def choose_stack(
 
 def require_sr_attachable(pool: Pool, sr: str, kind: str) -> None:
     """Raise StackError if `PBD.plug` must refuse to attach this SR of the type `kind`."""
-    new, active = _demand_of_sr(pool, sr, kind), pool.active or XHAD
+    new = _demand_of_sr(pool, sr, kind)
+    active = pool.active or XHAD
     if pool.active is not None and new.stacks and active not in new.stacks:
         why = f"{new}, but HA is on with {active}: disable HA first"
         raise StackError("INCOMPATIBLE_CLUSTER_STACK_ACTIVE", (",".join(new.stacks),), why)
@@ -111,10 +112,12 @@ def _demand_of_sr(pool: Pool, sr: str, kind: str) -> Demand:
 
 def _stacks_meeting_all(demands: list[Demand]) -> set[str]:
     """Return the stacks that meet all demands. The error names only the demands that narrow the choice."""
-    possible, sides = set(demands[0].stacks), demands[:1]
+    possible = set(demands[0].stacks)
+    sides = demands[:1]
     for each in demands:
         if not possible.issubset(each.stacks):
-            possible, sides = possible.intersection(each.stacks), [*sides, each]
+            possible = possible.intersection(each.stacks)
+            sides = [*sides, each]
         if not possible:
             why = f"{', '.join(map(str, sides[:-1]))}, but {each}"
             raise StackError("CONFLICTING_CLUSTER_STACKS", tuple(side.name for side in sides), why)

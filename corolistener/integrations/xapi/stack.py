@@ -8,8 +8,15 @@ The exit status is SHIFT plus xapi's code, because Python's own statuses 1 and 2
 import sys
 import time
 
-SHIFT, LIMIT_S, QUERY_S = 100, 60, 15
-SUCCESS, INVALID_PARAMETER, SYSTEM_ERROR, TRANSIENT, ABSENT, NOT_ROOT = 0, 1, 2, 3, 14, 16
+SHIFT = 100
+LIMIT_S = 60
+QUERY_S = 15
+SUCCESS = 0
+INVALID_PARAMETER = 1
+SYSTEM_ERROR = 2
+TRANSIENT = 3
+ABSENT = 14
+NOT_ROOT = 16
 CLOCK_BOOTTIME = 7
 AGE_MOST = 2**31 - 1
 
@@ -41,7 +48,8 @@ def run_xapi_call(argv: "list[str]") -> int:
 
     for number in (_signal.SIGALRM, _signal.SIGTERM):
         _signal.signal(number, raise_interrupted)
-    child, code = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE), SYSTEM_ERROR
+    child = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    code = SYSTEM_ERROR
     try:
         for line in child.stdout or ():
             word, _, rest = line.decode().strip().partition(" ")

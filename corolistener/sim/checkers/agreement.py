@@ -42,11 +42,13 @@ class AgreementChecker(Rule):
         for node, s in able.items():
             if not s.group.settled or node not in s.group.peers or node not in self.world.totem.nodes:
                 continue
-            ring, core = self.world.totem.nodes[node].ring, self.world.daemons[node].pump.core
+            ring = self.world.totem.nodes[node].ring
+            core = self.world.daemons[node].pump.core
             if self.digests.get(node, (None,))[0] != (core, core.turns):
                 self.digests[node] = (core, core.turns), _replicated_state_digest(s)
             other = seen.setdefault((ring.id, ring.done[node]), node)
-            (then, theirs), (after, mine) = self.digests[other], self.digests[node]
+            (then, theirs) = self.digests[other]
+            (after, mine) = self.digests[node]
             if other == node or self.agreeing.get(node) == (other, then, after):
                 continue
             if theirs != mine:

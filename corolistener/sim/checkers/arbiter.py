@@ -28,7 +28,8 @@ class ArbiterChecker(Rule):
         self.able: dict[Ring, tuple[list[Daemon], int]] = {}
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         if not world.options.quorum.arbiter or world.shared_disk is None:
             return None
         rings = [
@@ -36,7 +37,8 @@ class ArbiterChecker(Rule):
         ]
         was, self.whole = self.whole, any(accounts.have_majority(world, ring.nodes) for ring in rings)
         if was or self.whole:
-            self.whole_at, self.winner = now, ()
+            self.whole_at = now
+            self.winner = ()
         if why := self._check_only_winner_has_lease():
             return why
         if now < self.next_at:
@@ -64,9 +66,12 @@ class ArbiterChecker(Rule):
         return None
 
     def _track_able_rings(self, rings: list[Ring]) -> None:
-        world, health, before = self.world, self.records.health, self.able
+        world = self.world
+        health = self.records.health
+        before = self.able
         assert world.shared_disk is not None
-        disk, self.able = world.options.disk, {}
+        disk = world.options.disk
+        self.able = {}
         for ring in rings if not world.totem.deaf else ():
             daemons = [world.daemons[node] for node in ring.nodes if health.takes_part_in_ring(node, ring)]
             if disk is not None and len(daemons) == len(ring.nodes) and all(each in health.on_disk for each in daemons):
@@ -77,7 +82,8 @@ class ArbiterChecker(Rule):
 
     def _is_half_held_back(self, ring: Ring) -> bool:
         """Return whether this half is out of sync, listens after a boot, or doubts its network (safety rules 30 and 41)."""
-        (daemons, since), health = self.able[ring], self.records.health
+        (daemons, since) = self.able[ring]
+        health = self.records.health
         heard_at = (
             health.listening_ends_at(ring.nodes, since)
             if all(has_booted_with_nodes_out(each.machine) for each in daemons)
@@ -94,7 +100,8 @@ class ArbiterChecker(Rule):
 
     def _find_overdue_task(self, ring: Ring) -> str | None:
         """Return what the daemons of this ring have failed to do."""
-        world, every = self.world, accounts.current_voters(self.world)
+        world = self.world
+        every = accounts.current_voters(self.world)
         assert world.shared_disk is not None
         claims = [cell and cell.claim for cell in map(world.shared_disk.content.newest_cell, sorted(every.nodes))]
         free = all(claim and not claim.mark for claim in claims)

@@ -22,8 +22,10 @@ class BrokenChecker(VmRule):
         self.heard = 0
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
-        world, vm_world = self.world, self.vm_world
-        told, self.heard = world.told[self.heard :], len(world.told)
+        world = self.world
+        vm_world = self.vm_world
+        told = world.told[self.heard :]
+        self.heard = len(world.told)
         for when, node, what in told:
             if what == "the watchdog bites" and node in self.calm and when - self.calm[node] > SETTLED_MS:
                 return f"the watchdog reset broken node {node}, although its VMs were suspended since {self.calm[node]} ms"

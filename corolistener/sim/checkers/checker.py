@@ -16,24 +16,21 @@ from corolistener.ids import NodeId
 from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.arbiter import ArbiterChecker
 from corolistener.sim.checkers.broken import BrokenChecker
-from corolistener.sim.checkers.commits import CommitChecker
 from corolistener.sim.checkers.countdowns import CountdownChecker
 from corolistener.sim.checkers.diagnosis import DiagnosisChecker, SettingsChecker
 from corolistener.sim.checkers.disk import DiskChecker
 from corolistener.sim.checkers.duties import DutyChecker
 from corolistener.sim.checkers.halves import HalfChecker
 from corolistener.sim.checkers.install import InstallChecker
-from corolistener.sim.checkers.lease import LeaseChecker
-from corolistener.sim.checkers.manager import ManagerChecker
-from corolistener.sim.checkers.master import MasterChecker
-from corolistener.sim.checkers.messages import MessageChecker
+from corolistener.sim.checkers.lease import LeaseChecker, MessageChecker
+from corolistener.sim.checkers.master import ManagerChecker, MasterChecker
 from corolistener.sim.checkers.old_daemons import OldDaemonChecker
 from corolistener.sim.checkers.progress import ProgressChecker
 from corolistener.sim.checkers.recovery import RecoveryChecker
 from corolistener.sim.checkers.restart import RestartChecker
 from corolistener.sim.checkers.rule import Records, Rule, VmRule
 from corolistener.sim.checkers.rule import Violated as Violated
-from corolistener.sim.checkers.service import ServiceChecker
+from corolistener.sim.checkers.service import CommitChecker, ServiceChecker
 from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.checkers.vms import settled
 from corolistener.sim.checkers.vms.checker import VmChecker
@@ -106,7 +103,8 @@ class Checker:
     """
 
     def __init__(self, world: World) -> None:
-        self.world, self.records = world, Records(world)
+        self.world = world
+        self.records = Records(world)
         self.rules = [rule(self.records) for rule in RULES if world.vm_world is not None or not issubclass(rule, VmRule)]
         self.wrong: str | None = None
         self.refused_until: dict[NodeId, int] = {}
@@ -242,7 +240,8 @@ def find_unfinished_work(world: World, absent: Sequence[NodeId]) -> str | None:
 def _why_machines_unsettled(world: World, nodes: list[NodeId], master: NodeId) -> str | None:
     cloud = world.options.cloud is not None and world.machines[master].device
     for node in nodes:
-        machine, is_master = world.machines[node], node == master
+        machine = world.machines[node]
+        is_master = node == master
         if machine.address != (is_master and cloud) or machine.service != is_master or len(machine.locks) != 2 * is_master:
             return f"node {node}: address {machine.address}, locks {len(machine.locks)}, service {machine.service}"
     texts = {world.machines[node].disk.text for node in nodes if not world.machines[node].disk.full}

@@ -16,7 +16,8 @@ from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.world.vms import VmWorld
 
 EVERY_MS = 5000
-NOTICED_MS, SLOW_MS = 30_000, RECOVERY_MS + 30_000
+NOTICED_MS = 30_000
+SLOW_MS = RECOVERY_MS + 30_000
 """The deadlines: for a cause that the machines show, and for any other. An action may hang until its timeout."""
 SERVICE = "the service"
 CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "waits-to-go-on", "ledger-closed", "daemon-broken"}
@@ -49,7 +50,8 @@ class DiagnosisChecker(Rule):
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Return the first violation, or None."""
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         if now < self.due or world.options.xapi:
             return None
         self.due = now + EVERY_MS
@@ -59,7 +61,8 @@ class DiagnosisChecker(Rule):
         return next(filter(None, (self._check_outages_explained(daemon.machine.id) for daemon, _ in working)), None)
 
     def _check_outages_explained(self, node: NodeId) -> str | None:
-        daemon, now = self.world.daemons[node], self.world.heap.now
+        daemon = self.world.daemons[node]
+        now = self.world.heap.now
         watched = self.rings[daemon, daemon.pump.core.ring]
         late = [each for each, at in self.since.items() if now >= max(at, watched) + (NOTICED_MS if each.cause else SLOW_MS)]
         shown = self._problems_shown_by(node) if late else []
@@ -72,12 +75,14 @@ class DiagnosisChecker(Rule):
         return None
 
     def _current_outages(self) -> list[Down]:
-        machines, vm_world = self.world.machines.values(), self.world.vm_world
+        machines = self.world.machines.values()
+        vm_world = self.world.vm_world
         served = any(each.powered and each.service for each in machines)
         return [*([] if served else [Down(SERVICE)]), *([] if vm_world is None else self._vm_outages(vm_world))]
 
     def _vm_outages(self, vm_world: VmWorld) -> list[Down]:
-        users, powered = vm_world.users, [node for node, each in self.world.machines.items() if each.powered]
+        users = vm_world.users
+        powered = [node for node, each in self.world.machines.items() if each.powered]
         running = {name for node in powered for name, it in vm_world.nodes[node].hypervisor.instances.items() if it.running}
         found = []
         for name, row in vm_world.newest().placements.items():

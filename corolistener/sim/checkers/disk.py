@@ -42,7 +42,8 @@ class DiskChecker(VmRule):
         self.idle: tuple[list[Daemon], int] = [], 0
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
-        lane, world = self.world.shared_disk, self.world
+        lane = self.world.shared_disk
+        world = self.world
         if lane is None:
             return None
         states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
@@ -53,7 +54,8 @@ class DiskChecker(VmRule):
 
     def _check_poison_obedience(self, node: NodeId, s: State) -> str | None:
         """Check that the node gives its VMs up only for a request of its current absence."""
-        term, promise = _term_of(s.replica.version), s.disk.promise
+        term = _term_of(s.replica.version)
+        promise = s.disk.promise
         if s.lease.ends is not None and term > self.promises.get(node, term):
             del self.promises[node]
         token, before = self.seen.get(node, ("", term))
@@ -75,8 +77,10 @@ class DiskChecker(VmRule):
     def _check_promise_inherited(self, node: NodeId, cell: Cell) -> str | None:
         """Check that a new daemon keeps the promise of a former one in its cell."""
         assert self.world.shared_disk is not None
-        daemon, former = self.world.daemons[node], self.writers.get(node)
-        self.writers[node], found = daemon, daemon.pump.core.state.disk.cells.get(node)
+        daemon = self.world.daemons[node]
+        former = self.writers.get(node)
+        self.writers[node] = daemon
+        found = daemon.pump.core.state.disk.cells.get(node)
         dropped = found is not None and found.promised and not cell.promised
         if daemon is not former and node in self.promises and dropped and not daemon.pump.core.state.lease.ever_held:
             return f"node {node} has forgotten the promise of its former daemon"
@@ -101,10 +105,14 @@ class DiskChecker(VmRule):
         machine = self.world.machines[node]
         vms = [each.vm for each in self.vm_world.executions.running_on(node) if not each.rogue]
         labelled = {name for name, each in self.vm_world.nodes[node].hypervisor.instances.items() if each.generation}
-        return ", ".join([*sorted(labelled.intersection(vms)), *["the service"] * (machine.service or machine.primary)])
+        running: list[str] = [*sorted(labelled.intersection(vms))]
+        if machine.service or machine.primary:
+            running.append("the service")
+        return ", ".join(running)
 
     def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
-        node, world = machine.id, self.world
+        node = machine.id
+        world = self.world
         if world.shared_disk is None or node not in world.daemons:
             return None
         s = world.daemons[node].pump.core.state

@@ -10,7 +10,8 @@ from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.nodes import Daemon
 
 LOOK_MS = 100
-NOTICED_MS, RETRIED_MS = 3000, 35_000
+NOTICED_MS = 3000
+RETRIED_MS = 35_000
 """The time within which a repair begins after the first failure, and after later ones, which have a back-off."""
 CUSTOM_MS = 60_000
 """The additional time that a custom hook gets to start the service."""
@@ -44,7 +45,8 @@ class DutyChecker(Rule):
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         world = self.world
-        told, self.told = world.told[self.told :], len(world.told)
+        told = world.told[self.told :]
+        self.told = len(world.told)
         for _, node, what in told:
             if isinstance(what, Note) and node in world.daemons and (why := self._check_log_entry(world.daemons[node], what)):
                 return why
@@ -79,7 +81,9 @@ class DutyChecker(Rule):
         return None
 
     def _check_log_entry(self, daemon: Daemon, note: Note) -> str | None:
-        node, fields, now = daemon.machine.id, dict(note.fields), self.world.heap.now
+        node = daemon.machine.id
+        fields = dict(note.fields)
+        now = self.world.heap.now
         if note.code is NoteCode.DUTY_FAILED and fields["duty"] == "service":
             by_check = not daemon.pump.core.state.duties.service.failures
             if by_check and daemon.machine.service and "service" not in daemon.machine.ailments.died:
@@ -93,7 +97,8 @@ class DutyChecker(Rule):
         return None
 
     def _check_repair_deadlines(self, able: dict[NodeId, State]) -> str | None:
-        now, members = self.world.heap.now, self.health.members if self.health.steady_ms() > 0 else {}
+        now = self.world.heap.now
+        members = self.health.members if self.health.steady_ms() > 0 else {}
         masters = [each for each in members.values() if each.responsive and each.pump.core.state.role.acting]
         limits = {(master, what): ms for master in masters for what, ms in self._owed_repairs(master).items()}
         self.owed = {key: self.owed.get(key, now) for key in limits}
@@ -104,7 +109,10 @@ class DutyChecker(Rule):
 
     def _owed_repairs(self, master: Daemon) -> dict[str, int]:
         """Return what the master must repair or hand over, each with the time that it may take."""
-        machine, s, cloud, owed = master.machine, master.pump.core.state, self.world.options.cloud, dict[str, int]()
+        machine = master.machine
+        s = master.pump.core.state
+        cloud = self.world.options.cloud
+        owed = dict[str, int]()
         if cloud is not None and cloud.device in machine.ailments.unplugged and self._find_fit_successor(master) is not None:
             owed["uplink"] = UPLINK_MS
         if self._is_watching_paused(master) or s.duties.database.ticket is not None or s.duties.service.ticket is not None:
@@ -117,7 +125,9 @@ class DutyChecker(Rule):
         )
         for duty in dead:
             first = self.repairs.get((master, duty), 0) <= 1
-            owed[duty] = (NOTICED_MS if first else RETRIED_MS) + CUSTOM_MS * (duty == "service" and bool(s.config.serving.hook))
+            owed[duty] = NOTICED_MS if first else RETRIED_MS
+            if duty == "service" and s.config.serving.hook:
+                owed[duty] += CUSTOM_MS
         return owed
 
     def _is_watching_paused(self, daemon: Daemon) -> bool:
@@ -127,9 +137,11 @@ class DutyChecker(Rule):
         """Return a member of a steady majority that could be master, and has had no fault of its duties."""
         if self.health.steady_ms() <= 0 or self.health.members.get(master.machine.id) is not master:
             return None
-        s, now = master.pump.core.state, self.world.heap.now
+        s = master.pump.core.state
+        now = self.world.heap.now
         for node, daemon in self.health.members.items():
-            peer, entry = s.group.peers.get(node), s.nodelist_entry(node)
+            peer = s.group.peers.get(node)
+            entry = s.nodelist_entry(node)
             fit = node not in self.failed and now > self.ailing.get(node, -FIT_MS) + FIT_MS and daemon.responsive
             eligible = peer is not None and not peer.disallowed and peer.file == s.in_force.file and s.group.settled
             if daemon is not master and fit and eligible and entry is not None and entry.replication is not False:

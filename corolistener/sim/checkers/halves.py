@@ -35,11 +35,14 @@ class HalfChecker(VmRule):
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
-        self.half, self.next_at = Half(self.world), 0
+        self.half = Half(self.world)
+        self.next_at = 0
         self.half.met = records.health.met
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
-        world, half, now = self.world, self.half, self.world.heap.now
+        world = self.world
+        half = self.half
+        now = self.world.heap.now
         if not world.options.two_node and not world.options.quorum.device:
             return None
         half.current = {each for each in half.current if each.alive and each.pump.core.state.lease.ends is not None}
@@ -51,7 +54,9 @@ class HalfChecker(VmRule):
         return self._check_half_goes_on_in_time()
 
     def _check_half_goes_on_in_time(self) -> str | None:
-        world, half, now = self.world, self.half, self.world.heap.now
+        world = self.world
+        half = self.half
+        now = self.world.heap.now
         times = [half.provable_at(node) for node in world.machines if half.members and not half.is_in_working_majority(node)]
         if not times or None in times:
             return None
@@ -60,7 +65,9 @@ class HalfChecker(VmRule):
         return None
 
     def _add_current_daemons(self) -> None:
-        world, half, whole = self.world, self.half, self.records.health
+        world = self.world
+        half = self.half
+        whole = self.records.health
         if whole.steady_ms() > MET_MS and whole.can_commit():
             half.current |= set(whole.members.values())
         if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current

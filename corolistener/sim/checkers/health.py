@@ -29,11 +29,13 @@ from corolistener.sim.world.world import World
 
 MET_MS = 3000
 """The time after which the daemons of a working majority have exchanged and stored their state."""
-RECOVERY_MS, AGENT_RECOVERY_MS = 95_000, 150_000
+RECOVERY_MS = 95_000
+AGENT_RECOVERY_MS = 150_000
 """How long a fault may still delay a daemon after the fault has ended: the timeout of an action that hangs, and a back-off."""
 START_GRACES = 5
 """A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety rule 16)."""
-OUTAGE_MS, NOTICED_MS = 1000, 500
+OUTAGE_MS = 1000
+NOTICED_MS = 500
 """A quorum that is away for this long ends the memory of who was seen (safety rule 41); and the tolerance for that time."""
 
 
@@ -138,21 +140,26 @@ class Health:
 
     def update_records(self) -> None:
         """Update all records."""
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         self._record_faults(now)
         self._record_quorum_outages(now)
         self.on_disk = {
             each: self.on_disk.get(each, now) for each in world.daemons.values() if self._can_use_heartbeat_disk(each)
         }
-        ring, members = None, {}
+        ring = None
+        members = {}
         for each in dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()):
             if not world.totem.is_ring_intact(each):
                 continue
             there = {node: world.daemons[node] for node in each.nodes if self.takes_part_in_ring(node, each)}
             if self._is_working_majority(there):
-                ring, members = each, there
+                ring = each
+                members = there
         if (ring, members) != (self.ring, self.members):
-            self.ring, self.members, self.since = ring, members, now
+            self.ring = ring
+            self.members = members
+            self.since = now
             self.booted = all(has_booted_with_nodes_out(each.machine) for each in members.values())
         elif now >= self.since + MET_MS:
             self.met |= dict.fromkeys(members, frozenset(members.values()))
@@ -161,7 +168,8 @@ class Health:
                 self.held_at[node] = now
 
     def _record_quorum_outages(self, now: int) -> None:
-        world, every = self.world, accounts.current_voters(self.world)
+        world = self.world
+        every = accounts.current_voters(self.world)
         self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
         lacking = (daemon for node, daemon in world.daemons.items() if not self._is_quorate(node, every))
         self.inquorate = {daemon: self.inquorate.get(daemon, now) for daemon in lacking}
@@ -179,7 +187,8 @@ class Health:
         return world.totem.is_quorate(node) and (world.options.two_node or accounts.is_in_majority_ring(world, node, every))
 
     def _record_faults(self, now: int) -> None:
-        world, vm_world = self.world, self.world.vm_world
+        world = self.world
+        vm_world = self.world.vm_world
         for node, daemon in world.daemons.items():
             if not can_serve_unhindered(world, daemon.machine) or not self._can_host_vms(node):
                 self.hindered[daemon] = now
@@ -189,14 +198,17 @@ class Health:
 
     def _can_use_heartbeat_disk(self, daemon: Daemon) -> bool:
         """Return whether nothing keeps this daemon from sending or answering a poison request."""
-        lane, machine = self.world.shared_disk, daemon.machine
+        lane = self.world.shared_disk
+        machine = daemon.machine
         if lane is None or lane.paths[machine.id] != Path():
             return False
         return daemon.responsive and not (daemon.poisoned or daemon.asked) and self.hindered.get(daemon) != self.world.heap.now
 
     def _poison_answered_at(self, ledger: Ledger, node: NodeId) -> list[int]:
         """Return the time by which the lost node has answered a poison request; empty if it cannot."""
-        lane, daemon, disk = self.world.shared_disk, self.world.daemons.get(node), self.world.options.disk
+        lane = self.world.shared_disk
+        daemon = self.world.daemons.get(node)
+        disk = self.world.options.disk
         if (
             lane is None
             or disk is None
@@ -207,7 +219,8 @@ class Health:
             return []
         if accounts.uses_two_node(self.world) and daemon.pump.core.state.lease.ends is not None:
             return []  # a single node keeps its lease, and a node with a lease obeys no request
-        both, own = [daemon, *self.members.values()], daemon.pump.core.state.replica.ledger
+        both = [daemon, *self.members.values()]
+        own = daemon.pump.core.state.replica.ledger
         if not all(each in self.on_disk for each in both) or (own.cluster, own.owned) != (ledger.cluster, True):
             return []
         times = [self.ready_at(), *map(self.on_disk.__getitem__, both), *(at + disk.stale_ms for at in lane.hindered.values())]
@@ -235,12 +248,14 @@ class Health:
 
     def _is_quorate_and_unhindered(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring have a quorum, and no fault hinders one of them."""
-        world, first = self.world, next(iter(there), None)
+        world = self.world
+        first = next(iter(there), None)
         if first is None or world.totem.deaf or first in world.totem.strangers or accounts.have_too_few_in_sync(world, there):
             return False
         if any(each.asked or self.hindered.get(each) == world.heap.now for each in there.values()):
             return False
-        ring, every = world.totem.nodes[first].ring, accounts.current_voters(world)
+        ring = world.totem.nodes[first].ring
+        every = accounts.current_voters(world)
         counted = len(there) == len(ring.nodes) or every.total_votes_of(there) >= votequorum.votes_needed(ring.votes, first)
         if accounts.include_all_nodes_in_sync(world, there, first) or accounts.are_overruled_by_recovery(world, there):
             return not accounts.are_overruled_by_recovery(world, there)
@@ -271,7 +286,8 @@ class Health:
 
     def silence_limit_ms(self, node: NodeId) -> int:
         """Return the time within which the working majority counts the node as lost, and the node's lease and grace end."""
-        timing, known = self.world.options.timing, self.newest_ledger().known.get(node)
+        timing = self.world.options.timing
+        known = self.newest_ledger().known.get(node)
         lease_ms = max(timing.lease_ms, known.lease_ms if known is not None else 0)
         stop_ms = max(timing.grace_ms, known.stop_ms if known is not None else 0)
         in_ring = self.ring is not None and node in self.ring.nodes
@@ -279,7 +295,9 @@ class Health:
 
     def provable_at(self, node: NodeId) -> int | None:
         """Return the time by which the working majority can prove that this node runs nothing; None if it cannot."""
-        vm_world, timing, ledger = self.world.vm_world, self.world.options.timing, self.newest_ledger()
+        vm_world = self.world.vm_world
+        timing = self.world.options.timing
+        ledger = self.newest_ledger()
         known = ledger.known.get(node)
         if vm_world is None or known is None or ledger.panic is not None or not self.can_commit():
             return None
@@ -287,7 +305,8 @@ class Health:
         lost = max(self.ready_at(), self.held_at.get(node, 0)) + self.silence_limit_ms(node)
         if accounts.current_proof(ledger, node) is not None:
             return lost
-        waited, found = max(lost + self.longest_wait_for_node_ms(node), self.network_doubt_ends_at(self.members)), []
+        waited = max(lost + self.longest_wait_for_node_ms(node), self.network_doubt_ends_at(self.members))
+        found = []
         restarted_at = self.world.machines[node].restarted_at
         if restarted_at is not None:
             waited = max(waited, restarted_at + RESTART_MS)

@@ -33,7 +33,8 @@ class InstallChecker(VmRule):
                     self.new[node] = daemon
                 else:
                     self.new.pop(node, None)
-        told, self.told = world.told[self.told :], len(world.told)
+        told = world.told[self.told :]
+        self.told = len(world.told)
         for _, node, what in told:
             if isinstance(what, SuspendVm) and (why := self._check_suspend_by_new_daemon(node, what)) is not None:
                 return why
@@ -41,7 +42,8 @@ class InstallChecker(VmRule):
 
     def _check_suspend_by_new_daemon(self, node: NodeId, action: SuspendVm) -> str | None:
         world = self.world
-        daemon, records = world.daemons.get(node), self.records
+        daemon = world.daemons.get(node)
+        records = self.records
         instance = self.vm_world.nodes[node].hypervisor.instances.get(action.name)
         if daemon is None or daemon.asked or daemon.poisoned or self.new.get(node) is not daemon:
             return None

@@ -10,7 +10,9 @@ from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, Rule
+from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
 
 SLACK_MS = 50
 RENEWED_MS = 1500
@@ -35,14 +37,16 @@ class LeaseChecker(Rule):
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         self._record_excluded_nodes(able)
         for node, daemon in self.world.daemons.items():
-            without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
+            without = self.without.get(node)
+            ends = daemon.pump.core.state.lease.ends
             if without is None or ends is None or Allowance.TWO_NODE.covers(accounts.uses_two_node(self.world)):
                 continue
             if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended):
                 continue
             if ends <= daemon.now():
                 continue  # a stalled daemon keeps its expired lease, for which `simulated_time_of` returns the present
-            (since, lease_ms), until = without, self.world.simulated_time_of(node, ends)
+            (since, lease_ms) = without
+            until = self.world.simulated_time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
         return self._check_enough_lease_left(able) or self._check_no_hold_lapses_early(able)
@@ -60,12 +64,14 @@ class LeaseChecker(Rule):
 
     def _check_enough_lease_left(self, able: dict[NodeId, State]) -> str | None:
         """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""
-        health, timing = self.records.health, self.world.options.timing
+        health = self.records.health
+        timing = self.world.options.timing
         for node, daemon in health.members.items() if health.steady_ms() > timing.lease_ms else ():
             s = able.get(node)
             if s is None or s.lease.ends is None or self.world.daemons[node] is not daemon or not s.quorate:
                 continue
-            left_ms, lease_ms = s.lease.ends - daemon.now(), min(timing.lease_ms, daemon.config.timing.lease_ms)
+            left_ms = s.lease.ends - daemon.now()
+            lease_ms = min(timing.lease_ms, daemon.config.timing.lease_ms)
             if left_ms < lease_ms - 2 * timing.heartbeat_ms - RENEWED_MS:
                 return f"node {node} has only {left_ms} ms of its lease left, although its ring is healthy"
         return None
@@ -105,3 +111,47 @@ class LeaseChecker(Rule):
         newest = max((s.replica for s in there), key=lambda replica: replica.version, default=None)
         known = newest.ledger.known.get(node) if newest is not None else None
         return known.lease_ms if known is not None else self.world.options.timing.lease_ms
+
+
+# -- Checks that other messages, from any node, never delay a heartbeat.
+
+
+LATE_MS = 1000
+"""The longest allowed delay of a heartbeat. A healthy ring needs a few ms, but a daemon with a backlog needs longer."""
+
+
+class MessageChecker(Rule):
+    """Checks that a healthy node receives its own heartbeats in time.
+
+    - `well`: for each node, the time since which its ring and its daemon have been healthy.
+    """
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.well: dict[NodeId, int] = {}
+
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        now = self.world.heap.now
+        nodes = self.world.totem.nodes
+        rings = {id(each.ring): each.ring for each in nodes.values()}
+        whole = {key for key, ring in rings.items() if self._is_ring_delivering(ring)}
+        for node, daemon in self.world.daemons.items():
+            if node not in nodes or id(nodes[node].ring) not in whole or not self._is_daemon_healthy(node, daemon):
+                self.well.pop(node, None)
+                continue
+            since = self.well.setdefault(node, now)
+            sent = daemon.pump.core.state.lease.in_flight
+            if sent is not None and min(now - since, daemon.now() - sent) > LATE_MS:
+                return f"the heartbeat of node {node} is {daemon.now() - sent} ms late, although the ring is healthy"
+        return None
+
+    def _is_daemon_healthy(self, node: NodeId, daemon: Daemon) -> bool:
+        """Return whether the daemon is healthy. If the ring is healthy too, only other messages can delay a heartbeat."""
+        joined = daemon.connected and self.world.totem.nodes[node].joined
+        # A daemon whose core has failed sends no heartbeats. Such daemons are checked in sim/checkers/broken.
+        return daemon.responsive and joined and not daemon.queue and daemon.pump.broken is None
+
+    def _is_ring_delivering(self, ring: Ring) -> bool:
+        """Return whether the ring delivers messages to all its nodes."""
+        nodes = self.world.totem.nodes
+        return not ring.held and self.world.totem.is_ring_intact(ring) and not any(nodes[node].frozen for node in ring.nodes)

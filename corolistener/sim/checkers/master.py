@@ -1,11 +1,12 @@
 """Checks that a view has one master and one cloud IP, and that the cores know what their machines hold."""
 
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import Lock
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.checkers.health import can_serve_unhindered
-from corolistener.sim.checkers.rule import Rule
+from corolistener.sim.checkers.rule import Rule, VmRule
 
 
 class MasterChecker(Rule):
@@ -32,7 +33,8 @@ class MasterChecker(Rule):
         they may differ until the daemon has read the real state, because actions of the old process may have completed since.
         """
         for node, s in able.items():
-            machine, duties = self.world.machines[node], s.duties
+            machine = self.world.machines[node]
+            duties = s.duties
             if node in self.records.back and self.world.heap.now - self.records.back[node] < LIMIT_MS[Allowance.COMING_BACK]:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
@@ -63,3 +65,17 @@ class MasterChecker(Rule):
                 return f"nodes {holders[s.group.ring]} and {node} both have the cloud IP in ring {s.group.ring}"
             holders[s.group.ring] = node
         return None
+
+
+# -- Checks that the manager gets no chance to relocate VMs while the cluster does that.
+
+
+class ManagerChecker(VmRule):
+    """VMmanager may start as soon as the service lock exists, and relocates VMs if the relocated lock is missing then."""
+
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        serving = self.world.options.serving
+        if not serving.told or serving.relocates:
+            return None
+        both = next((node for node, machine in self.world.machines.items() if machine.locks == {Lock.SERVICE}), None)
+        return None if both is None else f"the manager may start on node {both} and relocate VMs, as the cluster does"

@@ -34,7 +34,8 @@ TASK_MS = 15_000
 """The time that a task may take once nothing is in its way: a few commits of the ledger, and the slowest starts."""
 MOVE_MS = 20_000
 """The additional time for a VM that is being moved: the slowest migration, and the wait for late reports."""
-CRASHES, CRASHES_MS = 3, 600_000
+CRASHES = 3
+CRASHES_MS = 600_000
 """The cluster may give a VM up after this number of crashes within this time (core/vms/failures)."""
 
 Task = tuple[str, int]
@@ -86,7 +87,8 @@ class ProgressChecker(Rule):
 
     def _manager_free_at(self, free_at: int) -> Iterator[int]:
         """Yield, for each lost node with VMs, when a manager that relocates VMs no longer waits for the proof."""
-        health, serving = self.health, self.world.options.serving
+        health = self.health
+        serving = self.world.options.serving
         for node in health.newest_ledger().at if serving.relocates and self.world.vm_world is not None else ():
             if not health.is_in_working_majority(node) and health.newest_ledger().at[node]:
                 yield min(free_at + serving.stop_ms, health.provable_at(node) or free_at + serving.stop_ms)
@@ -101,7 +103,8 @@ class ProgressChecker(Rule):
 
     def _pending_vm_tasks(self) -> Iterator[Task]:
         """Yield the VMs that wait for their adoption or their start."""
-        vm_world, health = self.world.vm_world, self.health
+        vm_world = self.world.vm_world
+        health = self.health
         if vm_world is None or not health.can_commit() or not vm_world.unmeasured.isdisjoint(health.members):
             return
         ledger = health.newest_ledger()
@@ -139,7 +142,8 @@ class ProgressChecker(Rule):
             *self._start_order_waits_until(ledger, row),
             *self._boot_waits_until(vm_world, ledger, row),
         ]
-        return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
+        move_ms = MOVE_MS if row.to else 0
+        return None if None in times else max([health.ready_at(), *filter(None, times)]) + move_ms
 
     def _start_order_waits_until(self, ledger: Ledger, row: Placed) -> Iterator[int]:
         """Yield until when the VM waits for earlier VMs of nodes that may be about to appear (safety rule 16)."""
@@ -170,10 +174,12 @@ class ProgressChecker(Rule):
 
     def _track_image_unlock_times(self, vm_world: VmWorld, row: Placed) -> Iterator[int | None]:
         """Yield when each lost node must have destroyed the instance that locks the VM's image; None if the node cannot."""
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         yield vm_world.volumes.locks.locked_until(row.vm.name)
         for node, at in vm_world.nodes.items() if vm_world.options.locks else ():
-            instance, daemon = at.hypervisor.instances.get(row.vm.name), world.daemons.get(node)
+            instance = at.hypervisor.instances.get(row.vm.name)
+            daemon = world.daemons.get(node)
             if instance is None or self.health.is_in_working_majority(node):
                 continue
             # Without a label, the node cannot tell the instance from a new VM of its user (safety rule 13).
@@ -200,7 +206,8 @@ def _has_replica(daemon: Daemon) -> bool:
 
 def _should_run(vm_world: VmWorld, row: Placed) -> bool:
     """Return whether the VM should run, and neither its user nor its guest has given the cluster a reason to wait."""
-    name, users = row.vm.name, vm_world.users
+    name = row.vm.name
+    users = vm_world.users
     if not row.on or row.frozen or not users.wanted.get(name) or row.vm.later or row.vm.definition.startswith(BULKY):
         return False
     if any(name in touched for touched in (users.doubled, users.let_go, users.paused, users.asked_up)):
@@ -212,7 +219,8 @@ def _should_run(vm_world: VmWorld, row: Placed) -> bool:
 
 def _node_blocks_start(vm_world: VmWorld, node: NodeId, row: Placed) -> bool:
     """Return whether this node hides the VM, has another VM of its name, or has a job that keeps the VM paused."""
-    name, hypervisor = row.vm.name, vm_world.nodes[node].hypervisor
+    name = row.vm.name
+    hypervisor = vm_world.nodes[node].hypervisor
     instance = hypervisor.instances.get(name)
     busy = instance is not None and not instance.running and instance.pause is Pause.BUSY
     return busy or name in hypervisor.hidden or hypervisor.defined.get(name, row.vm.uuid) != row.vm.uuid

@@ -40,7 +40,8 @@ class RecoveryChecker(VmRule):
 
     def _check_recovery_completed(self, node: NodeId, s: State, outdated: list[NodeId]) -> str | None:
         """Check that a working majority outdates the files of the named nodes, and gives its members their votes back."""
-        health, machines = self.records.health, self.world.machines
+        health = self.records.health
+        machines = self.world.machines
         if not health.is_in_working_majority(node) or health.steady_ms() < TASK_MS or s.replica.ledger.panic is not None:
             return None
         for each in (each for each in outdated if not machines[each].powered):

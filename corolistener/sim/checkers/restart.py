@@ -86,7 +86,8 @@ class RestartChecker(Rule):
     def _keep_watching(self, node: NodeId, each: Restart) -> bool:
         """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
         world = self.world
-        daemon, past = world.daemons.get(node), world.heap.now - each.since
+        daemon = world.daemons.get(node)
+        past = world.heap.now - each.since
         if not self._is_cluster_stable(node, each) or self._is_disk_vote_hindered(node, each):
             return False
         if accounts.is_refused(world, node):
@@ -104,13 +105,15 @@ class RestartChecker(Rule):
 
     def _is_disk_vote_hindered(self, node: NodeId, each: Restart) -> bool:
         """Return whether the new daemon needs the heartbeat disk's vote, and a fault of the disk has hindered it."""
-        world, lane = self.world, self.world.shared_disk
+        world = self.world
+        lane = self.world.shared_disk
         half = world.options.quorum.arbiter and not accounts.have_majority(world, each.ring.nodes)
         return half and lane is not None and (lane.paths[node] != Path() or lane.hindered.get(node, -1) >= each.since)
 
     def _is_cluster_stable(self, node: NodeId, each: Restart) -> bool:
         """Return whether the node's ring is unchanged and quorate, and no fault affects its machines or other daemons."""
-        world, corosync = self.world, self.world.totem.nodes.get(node)
+        world = self.world
+        corosync = self.world.totem.nodes.get(node)
         if corosync is None or corosync.ring is not each.ring or not world.totem.is_quorate(node):
             return False
         if each.ring.limit is not None or each.ring.held:
@@ -135,7 +138,8 @@ class RestartChecker(Rule):
             states = [able[node] for node in ring.nodes if node in able]
             if len(states) < len(ring.nodes) or not all(self._is_at_rest(s, ring) for s in states):
                 continue
-            daemons, files = {node: world.daemons[node] for node in ring.nodes}, self._conf_ids_in_ring(ring)
+            daemons = {node: world.daemons[node] for node in ring.nodes}
+            files = self._conf_ids_in_ring(ring)
             for s in states:
                 self.rested[s.me] = Rest(ring, daemons, s.elected.master, s.in_force.file, files)
 
@@ -159,7 +163,8 @@ class RestartChecker(Rule):
 
     def _check_restart_stopped_nothing(self) -> str | None:
         """Return a violation if the new process suspended a VM or stopped the service only because of the restart."""
-        told, self.heard = self.world.told[self.heard :], len(self.world.told)
+        told = self.world.told[self.heard :]
+        self.heard = len(self.world.told)
         for _, node, what in told:
             watched = self.watched.get(node)
             if watched is None or watched.next is None or not isinstance(what, SuspendVm | StopService):
@@ -177,7 +182,8 @@ class RestartChecker(Rule):
             peer = s.group.peers.get(node)
             if peer is not None and peer.disallowed:
                 return f"node {other} has quarantined node {node} only because of a daemon restart"
-            master, same = s.elected.master, s.in_force.file == each.agreed
+            master = s.elected.master
+            same = s.in_force.file == each.agreed
             if s.group.settled and same and master != each.master and self._are_files_unchanged(each):
                 return f"a daemon restart on node {node} changed the master from node {each.master} to node {master}"
         return None

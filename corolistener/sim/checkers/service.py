@@ -98,7 +98,8 @@ class ServiceChecker(Rule):
         """Return whether this machine has only just resumed after it was frozen."""
         if node not in self.frozen:
             return False
-        machine, timing = self.world.machines[node], self.world.options.timing
+        machine = self.world.machines[node]
+        timing = self.world.options.timing
         late_ms = max(FORMED_MS, timing.lease_ms) + timing.grace_ms if machine.suspended else 0  # its clock stood still too
         return self.world.heap.now - self.frozen[node] <= late_ms + machine.unkillable_ms + LIMIT_MS[Allowance.THAWED_SERVICE]
 
@@ -174,7 +175,8 @@ class ServiceChecker(Rule):
     def _check_first_master_waited(self, rings: dict[object, list[Daemon]]) -> str | None:
         """Check that the cluster's first master did not act before the daemons of all nodes in the ring had time to start. Time
         that the daemons spent waiting in an earlier ring counts too."""
-        now, wait_ms = self.world.heap.now, self.world.options.timing.hello_ms * 9 // 10
+        now = self.world.heap.now
+        wait_ms = self.world.options.timing.hello_ms * 9 // 10
         for ring, daemons in rings.items():
             acting = [daemon for daemon in daemons if daemon.pump.core.state.role.acting]
             if not acting or any(daemon in self.masters for daemon in daemons):
@@ -216,7 +218,8 @@ class ServiceChecker(Rule):
                 for each in daemons if self.unable else ():
                     self.unable.pop(each.machine.id, None)
                 continue
-            node, key = acting.machine.id, (ring, id(acting), self.changed[ring][1])
+            node = acting.machine.id
+            key = (ring, id(acting), self.changed[ring][1])
             if self.unable.get(node, (None, 0))[0] != key:
                 self.unable[node] = key, now
             elif now - self.unable[node][1] > UNABLE_MOST_MS:
@@ -246,3 +249,16 @@ def _could_be_master(daemon: Daemon, acting: Daemon) -> bool:
     entry = daemon.machine.disk.load()[0].find_node(daemon.machine.id)
     replica = not world.options.database or (entry is not None and entry.replication is not False)
     return same and replica and peer is not None and not peer.disallowed and world.heap.now - daemon.machine.able_since > 60_000
+
+
+# -- Checks that no promotion loses a commit that a standby has confirmed, unless an operator has accepted that.
+
+
+class CommitChecker(Rule):
+    """Judges by the data of the servers (sim/world/databases)."""
+
+    def check_cluster(self, able: dict[NodeId, State]) -> str | None:
+        found = self.world.databases
+        if found is not None and found.sync and found.lost:
+            return f"a promotion has lost {found.lost} confirmed commits under synchronous replication"
+        return None

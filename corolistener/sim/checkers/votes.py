@@ -64,14 +64,17 @@ class ClaimChecker(Rule):
 
     def check_after_conf_change(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
-        world, health, corosync = self.world, self.records.health, self.world.totem.nodes.get(machine.id)
+        world = self.world
+        health = self.records.health
+        corosync = self.world.totem.nodes.get(machine.id)
         if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
             return None
         if not isinstance(action, InstallConfig) or accounts.uses_two_node(world) or world.options.quorum.device:
             return None
         first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
         votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
-        here, every = sum(votes.get(node, 0) for node in corosync.ring.nodes), sum(votes.values())
+        here = sum(votes.get(node, 0) for node in corosync.ring.nodes)
+        every = sum(votes.values())
         if first and 2 * here <= every and not accounts.include_all_nodes_in_sync(world, corosync.ring.nodes, machine.id):
             return f"node {machine.id} installs a file in which its ring has {here} of {every} votes"
         return None
@@ -82,7 +85,8 @@ class ClaimChecker(Rule):
         votequorum miscounts if announcements of expected votes race during a reload. The rule applies to daemons that were
         quorate before and are still in the same ring.
         """
-        now, totem = self.world.heap.now, self.world.totem
+        now = self.world.heap.now
+        totem = self.world.totem
         for node, daemon in self.world.daemons.items():
             corosync = totem.nodes.get(node)
             if (
@@ -111,7 +115,9 @@ class ClaimChecker(Rule):
         Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
         count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
         """
-        now, every, two_node = self.world.heap.now, accounts.current_voters(self.world), accounts.uses_two_node(self.world)
+        now = self.world.heap.now
+        every = accounts.current_voters(self.world)
+        two_node = accounts.uses_two_node(self.world)
         rings = {each.ring for each in self.world.totem.nodes.values()}
         self.intact = {ring: now if self.world.totem.is_ring_intact(ring) else self.intact.get(ring, 0) for ring in rings}
         for node, daemon in self.world.daemons.items():
@@ -130,7 +136,8 @@ class ClaimChecker(Rule):
 
     def _check_master_overlap(self, able: dict[NodeId, State]) -> str | None:
         """Check that two nodes act as master at the same time only briefly. The limit is grace_ms plus the longer lease."""
-        now, timing = self.world.heap.now, self.world.options.timing
+        now = self.world.heap.now
+        timing = self.world.options.timing
         acting = [n for n, s in sorted(able.items()) if s.role.acting and not self.world.machines[n].suspended]
         pairs = set(combinations(acting, 2))
         self.both = {pair: self.both.get(pair, now) for pair in sorted(pairs)}

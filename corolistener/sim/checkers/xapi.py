@@ -42,7 +42,8 @@ class XapiChecker(VmRule):
         return self._track_and_check_answers(xapi) or self._check_running_hosts(xapi) or self._check_livesets(xapi, able)
 
     def _track_new_calls(self, xapi: Xapi) -> None:
-        calls, self.called = list(xapi.calls.values())[self.called :], len(xapi.calls)
+        calls = list(xapi.calls.values())[self.called :]
+        self.called = len(xapi.calls)
         for node, call in calls:
             if call is XapiCall.START and node not in self.running:
                 for each in (self.unarmed, self.stopped, self.ordered):
@@ -53,7 +54,8 @@ class XapiChecker(VmRule):
                 self.running.pop(node, None)
 
     def _track_and_check_answers(self, xapi: Xapi) -> str | None:
-        told, self.told = self.world.told[self.told :], len(self.world.told)
+        told = self.world.told[self.told :]
+        self.told = len(self.world.told)
         for _, node, what in told:
             if what in FENCES and node in self.unarmed:
                 return f"host {node} is disarmed, but {what}"
@@ -99,7 +101,8 @@ class XapiChecker(VmRule):
 
     def _is_watchdog_wrongly_stopped(self, node: NodeId, xapi: Xapi) -> bool:
         """Return whether a host's watchdog is stopped, although neither xapi nor the end of a daemon has disarmed it."""
-        dog, daemon = self.vm_world.nodes[node].watchdog, self.world.daemons.get(node)
+        dog = self.vm_world.nodes[node].watchdog
+        daemon = self.world.daemons.get(node)
         new = daemon is None or not daemon.pump.core.state.lease.ever_held
         ended = new or (daemon is not None and bool(daemon.asked)) or xapi.file.state is PoolState.INVALID
         return bool(dog.timeout_ms) and not dog.armed and node not in self.ordered and not ended

@@ -20,7 +20,9 @@ class DiskVotes:
     """
 
     def __init__(self, nodes: Mapping[NodeId, Corosync], heap: Heap, tell: Callable[[NodeId], None]) -> None:
-        self.nodes, self.heap, self.tell = nodes, heap, tell
+        self.nodes = nodes
+        self.heap = heap
+        self.tell = tell
         self.orders: dict[NodeId, CastVote] = {}
 
     def on_cast_vote(self, node: NodeId, action: CastVote) -> None:

@@ -33,7 +33,11 @@ class Arbiter:
         chance: Chance,
         tell: Callable[[NodeId], None],
     ) -> None:
-        self.nodes, self.lives, self.heap, self.chance, self.tell = nodes, lives, heap, chance, tell
+        self.nodes = nodes
+        self.lives = lives
+        self.heap = heap
+        self.chance = chance
+        self.tell = tell
         self.holder: Ring | None = None
         self.works = True
         self.isolated: set[NodeId] = set()

@@ -88,4 +88,8 @@ class Ring:
     @property
     def deliverable_up_to(self) -> int:
         """Return the position in `log` up to which messages can currently be delivered."""
-        return min(self.done.values()) if self.held else len(self.log) if self.lost is None else self.lost
+        if self.held:
+            return min(self.done.values())
+        if self.lost is None:
+            return len(self.log)
+        return self.lost

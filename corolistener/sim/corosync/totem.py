@@ -47,7 +47,10 @@ class Totem:
     The two nodes of a pair are never in the same ring. If a third node can reach both, their rings are unstable."""
 
     def __init__(self, heap: Heap, chance: Chance, tell: Tell, refused: Callable[[NodeId], None]) -> None:
-        self.heap, self.chance, self.tell, self.refused = heap, chance, tell, refused
+        self.heap = heap
+        self.chance = chance
+        self.tell = tell
+        self.refused = refused
         self.nodes: dict[NodeId, Corosync] = {}
         self.parts: dict[NodeId, int] = {}  # the number of the network partition that each node is in
         self.deaf: set[frozenset[NodeId]] = set()
@@ -157,7 +160,8 @@ class Totem:
         return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
 
     def _have_knet_link(self, node: NodeId, other: NodeId) -> bool:
-        mine, its = self.nodes[node].file, self.nodes[other].file
+        mine = self.nodes[node].file
+        its = self.nodes[other].file
         return self.can_reach(node, other) and not mine.has_removed(other, its) and not its.has_removed(node, mine)
 
     def update_rings(self) -> None:
@@ -178,7 +182,12 @@ class Totem:
         inside = self._rings_of(component)
         gone = {node for ring in inside for node in ring.nodes} - component
         if gone or len(inside) > 1:
-            delay = LEAVE_MS if gone and gone <= self.clean else LOSS_MS if gone else MERGE_MS
+            if gone and gone <= self.clean:
+                delay = LEAVE_MS
+            elif gone:
+                delay = LOSS_MS
+            else:
+                delay = MERGE_MS
             self.heap.after(self.chance.draw_between(*delay), partial(self._try_to_form_ring, component))
 
     def _rings_of(self, nodes: Iterable[NodeId]) -> list[Ring]:
@@ -316,7 +325,8 @@ class Totem:
 
     def connect_daemon(self, node: NodeId, pid: int) -> None:
         """Connect a daemon to its corosync, and join it to the CPG group."""
-        self.nodes[node].told, self.nodes[node].pid = None, pid
+        self.nodes[node].told = None
+        self.nodes[node].pid = pid
         self._send_quorum_events(node, 0)
         self._submit_item(node, Item(node, life=self.nodes[node].life, pid=pid))
 
@@ -377,7 +387,8 @@ class Totem:
             if corosync.batch is not None and due == corosync.deliver_due:
                 corosync.batch.append(None)
                 return
-            corosync.batch, corosync.deliver_due = [None], due
+            corosync.batch = [None]
+            corosync.deliver_due = due
             self.heap.at(due, partial(self._deliver_batch, ring, node, corosync.batch))
 
     def _deliver_batch(self, ring: Ring, node: NodeId, batch: list[None]) -> None:
@@ -389,7 +400,8 @@ class Totem:
             corosync.batch = None
         if corosync.ring is not ring or corosync.frozen:
             return
-        first, upto = ring.done[node], ring.deliverable_up_to if ring.limit is None else ring.limit[node]
+        first = ring.done[node]
+        upto = ring.deliverable_up_to if ring.limit is None else ring.limit[node]
         events: list[Heard] = []
         for item in ring.log[first : min(first + len(batch), upto)]:
             events += self._receive_item(node, item)
@@ -474,7 +486,8 @@ class Totem:
                 self._send_quorum_events(other, 1)
 
     def _send_quorum_events(self, node: NodeId, lag: int) -> None:
-        corosync, life = self.nodes[node], self.nodes[node].life
+        corosync = self.nodes[node]
+        life = self.nodes[node].life
 
         def send_votes_or_quorum(votes: bool) -> None:
             if self.nodes.get(node) is not corosync or corosync.life != life:

@@ -51,7 +51,7 @@ class QuorumOptions:
 
     def format_conf_lines(self) -> str:
         """Return the lines for the section `quorum`."""
-        found = [f"\texpected_votes: {self.expected}\n"] * bool(self.expected) + [f"\t{flag}: 1\n" for flag in self.flags]
+        found = ([f"\texpected_votes: {self.expected}\n"] if self.expected else []) + [f"\t{flag}: 1\n" for flag in self.flags]
         if self.arbiter:
             found.append(f"\tdevice {{\n\t\tmodel: {ARBITER}\n\t\tvotes: {self.device}\n\t}}\n")
         elif self.device:
@@ -63,9 +63,9 @@ class QuorumOptions:
     def story_arguments(self) -> list[str]:
         """Return these settings as arguments for the story command `nodes`."""
         return [
-            *[f"votes={','.join(map(str, self.votes))}"] * bool(self.votes),
-            *[f"expected={self.expected}"] * bool(self.expected),
-            *[f"device={self.device}"] * bool(self.device),
+            *([f"votes={','.join(map(str, self.votes))}"] if self.votes else []),
+            *([f"expected={self.expected}"] if self.expected else []),
+            *([f"device={self.device}"] if self.device else []),
             *self.flags,
         ]
 
@@ -182,7 +182,8 @@ def total_votes(ring: Members) -> int:
 
 def on_ring_formed(ring: Members, cleanly: bool) -> None:
     """Update the members' quorum state after a ring has formed. `cleanly` is True if all departed nodes have left cleanly."""
-    highest, there = max(each.expected for each in ring.values()), total_votes(ring)
+    highest = max(each.expected for each in ring.values())
+    there = total_votes(ring)
     for each in ring.values():
         each.expected = highest
         each.quorum = max(each.quorum, smallest_majority(highest), smallest_majority(there))
@@ -196,12 +197,14 @@ def on_ring_formed(ring: Members, cleanly: bool) -> None:
 
 def apply_expected_votes(counting: Counting, votes: int, there: int) -> None:
     """Apply an announcement of expected votes. Only an announcement can lower the quorum."""
-    counting.expected, counting.quorum = votes, max(smallest_majority(votes), smallest_majority(there))
+    counting.expected = votes
+    counting.quorum = max(smallest_majority(votes), smallest_majority(there))
 
 
 def is_quorate(ring: Members, node: NodeId) -> bool:
     """Return whether votequorum reports this node's ring as quorate."""
-    here, there = ring[node], total_votes(ring)
+    here = ring[node]
+    there = total_votes(ring)
     if here.waits:
         return False
     if there >= votes_needed(ring, node):
@@ -218,7 +221,8 @@ def votes_counted_event(ring: Members, node: NodeId) -> VotesCounted:
     """Return the vote counts that votequorum reports to its clients."""
     here = ring[node]
     votes = dict(here.file.votes) | {other: each.own for other, each in ring.items()}
-    two_node, offered = here.file.two_node, here.file.device
+    two_node = here.file.two_node
+    offered = here.file.device
     return VotesCounted(
         votes_needed(ring, node), tuple(sorted(votes.items())), here.expected, here.device, two_node, offered, here.expected
     )

@@ -160,7 +160,8 @@ def _edit_conf_by_hand(world: World, node: NodeId, words: Sequence[str]) -> None
     """Simulate a manual edit of corosync.conf: increase config_version by `words[0]`, and send SIGHUP to the daemon."""
     if node not in world.daemons:
         return
-    machine, world.edited = world.machines[node], True
+    machine = world.machines[node]
+    world.edited = True
     old = machine.disk.load()[0].id.version
     machine.disk.old[old] = machine.disk.text
     new = b"config_version: %d\n" % (old + int(words[0] if words else 0))

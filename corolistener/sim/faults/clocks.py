@@ -23,7 +23,8 @@ def _suspend_machine(world: World, node: NodeId, words: Sequence[str]) -> Undo |
     daemon = world.daemons.get(node)
     if world.vm_world is None or not world.vm_world.options.weak or daemon is None or daemon.paused:
         return None
-    watchdog, since = world.vm_world.nodes[node].watchdog, world.heap.now
+    watchdog = world.vm_world.nodes[node].watchdog
+    since = world.heap.now
     machine = world.machines[node]
     boot = machine.boot
     watchdog.pause_timer()
@@ -48,7 +49,8 @@ def _confirm_off_too_early(world: World, node: NodeId, words: Sequence[str]) -> 
     corosync hangs on the node, so the node drops out of the ring but keeps acting under its lease. The operator confirms that
     the node is off, and cuts the power only some seconds later.
     """
-    vm_world, machine = world.vm_world, world.machines[node]
+    vm_world = world.vm_world
+    machine = world.machines[node]
     daemon = world.daemons.get(node)
     if (
         vm_world is None

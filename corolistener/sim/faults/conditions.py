@@ -82,7 +82,8 @@ def _node_writing_claim(marks: bool, world: World) -> NodeId | None:
 def _node_erasing_mark(world: World) -> NodeId | None:
     """Return a node whose mark is erased, but not yet on the disk."""
     for node, s in sorted(_responsive_states(world).items()):
-        own, claim = s.disk.cells.get(node), s.arbiter.claim
+        own = s.disk.cells.get(node)
+        claim = s.arbiter.claim
         if own is not None and own.claim is not None and own.claim.mark and claim is not None and not claim.mark:
             return node
     return None

@@ -56,7 +56,7 @@ def _word_generator(*choices: int) -> partial[tuple[str, ...]]:
 
 
 def _draw_path_words(choices: Sequence[int], dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    return (*([str(dice.choice(choices))] if choices else []), *["all"] * (dice.random() < 0.25))
+    return (*([str(dice.choice(choices))] if choices else []), *(["all"] if dice.random() < 0.25 else []))
 
 
 def _node_obeying_poison(answered: bool, world: World) -> NodeId | None:

@@ -43,16 +43,19 @@ def _set_ailment(name: str, world: World, node: NodeId, words: Sequence[str]) ->
 def _install_custom_hook(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Install a custom hook. Its `status` never reports a running service (`mute`), or only some time after the start."""
     ailments = world.machines[node].ailments
-    ailments.status_mute, ailments.start_ms = (
-        words[0] == "mute",
-        0 if words[0] == "mute" else parse_milliseconds(words[0], bare="ms"),
-    )
+    ailments.status_mute = words[0] == "mute"
+    ailments.start_ms = 0 if words[0] == "mute" else parse_milliseconds(words[0], bare="ms")
     serving.set_service_config(world, node, replace(world.serving.get(node, world.options.serving), hook=f"/{node}/{words[0]}"))
 
 
 def _unplug_uplink(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Pull the cable of the cloud IP's device, or of the bridge in `words`. The ring has a network of its own."""
-    device = words[0] if words else world.options.cloud.device if world.options.cloud is not None else "vmbr0"
+    if words:
+        device = words[0]
+    elif world.options.cloud is not None:
+        device = world.options.cloud.device
+    else:
+        device = "vmbr0"
     _set_cable_plugged(world, node, device, False)
     return partial(_set_cable_plugged, world, node, device, True)
 
@@ -107,7 +110,8 @@ def _pause_service_watching(world: World, node: NodeId, words: Sequence[str]) ->
 
 def clear_faults(world: World, node: NodeId) -> None:
     """Clear all faults that this module defines. A reload makes the node forget their consequences."""
-    machine, daemon = world.machines[node], world.daemons.get(node)
+    machine = world.machines[node]
+    daemon = world.daemons.get(node)
     ailments, machine.ailments = machine.ailments, Ailments(died=machine.ailments.died)
     ailments.dying.clear()
     if ailments.unplugged or ailments.cardless:

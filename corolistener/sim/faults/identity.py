@@ -28,7 +28,8 @@ def _hide_vm_by_settings(world: World, node: NodeId, words: Sequence[str]) -> Un
     """Change this node's settings so that the cluster does not adopt (start to manage) the VM, and restart the daemon."""
     if world.vm_world is None:
         return None
-    name, hidden = _resolve_vm_argument(world, node, words[0]), world.vm_world.nodes[node].hypervisor.hidden
+    name = _resolve_vm_argument(world, node, words[0])
+    hidden = world.vm_world.nodes[node].hypervisor.hidden
     hidden.add(name)
     world.vm_world.users.hidden.add((node, name))
     _restart_daemon(world, node)
@@ -68,7 +69,8 @@ def _mark_vm_unmanaged(world: World, node: NodeId, words: Sequence[str]) -> Undo
 
 def _start_namesake_vm(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Simulate a user who creates and starts a different VM with the same name on this node."""
-    vm_world, name = world.vm_world, _resolve_vm_argument(world, node, words[0])
+    vm_world = world.vm_world
+    name = _resolve_vm_argument(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms or not _is_hypervisor_usable(vm_world, world, node):
         return None
     hypervisor = vm_world.nodes[node].hypervisor
@@ -95,7 +97,8 @@ def remove_namesake_vm(hypervisor: Hypervisor, name: VmName, uuid: str) -> None:
 
 def _rename_vm(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who shuts the VM down, renames it, and starts it again on the same node."""
-    vm_world, name = world.vm_world, _resolve_vm_argument(world, node, words[0])
+    vm_world = world.vm_world
+    name = _resolve_vm_argument(world, node, words[0])
     runs = sorted(vm_world.executions.now.get(name, {})) if vm_world is not None else []
     if (
         vm_world is None
@@ -104,7 +107,8 @@ def _rename_vm(world: World, node: NodeId, words: Sequence[str]) -> None:
         or not _is_hypervisor_usable(vm_world, world, runs[0])
     ):
         return
-    hypervisor, new = vm_world.nodes[runs[0]].hypervisor, VmName(f"{name}-renamed")
+    hypervisor = vm_world.nodes[runs[0]].hypervisor
+    new = VmName(f"{name}-renamed")
     if name not in hypervisor.instances:
         return
     vm = with_definition_hash(replace(vm_world.users.vms[name], name=new))
@@ -133,7 +137,8 @@ def _undefine_vm_everywhere(world: World, node: NodeId, words: Sequence[str]) ->
 
 def _enlarge_definition(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Enlarge the VM's definition beyond the size limit of the definition store, and later revert that change."""
-    vm_world, name = world.vm_world, _resolve_vm_argument(world, node, words[0])
+    vm_world = world.vm_world
+    name = _resolve_vm_argument(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
         return None
 

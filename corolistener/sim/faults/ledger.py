@@ -29,7 +29,8 @@ def replace_ledger_file(world: World, node: NodeId, words: Sequence[str]) -> Und
     and `clone n2` is the file of node 2. With a third word, the file is replaced even if no majority of intact disks remains.
     """
     how, which, *anyway = words
-    memory, others = world.machines[node].memory, [m.memory for n, m in world.machines.items() if n != node]
+    memory = world.machines[node].memory
+    others = [m.memory for n, m in world.machines.items() if n != node]
     if not anyway and not accounts.have_majority(
         world, [each for each in world.machines if each != node and not _is_ledger_rolled_back(world, each)]
     ):

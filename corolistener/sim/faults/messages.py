@@ -34,7 +34,8 @@ def _stall_ring(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 def pad_conf_text(text: bytes, size: int) -> bytes:
     """Return the corosync.conf in `text`, padded with about `size` bytes of comments. The padding compresses poorly, so the
     messages that carry the file are long, too."""
-    remark, word = b"", text
+    remark = b""
+    word = text
     while len(remark) < size:
         word = hashlib.sha256(word).digest()
         remark += b"# " + word.hex().encode() + b"\n"

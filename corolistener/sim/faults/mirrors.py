@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import mirror_state
 from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import Disk
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
@@ -146,7 +146,7 @@ def repair_copies_as_operator(world: World) -> None:
     for node, daemon in world.daemons.items():
         s = daemon.pump.core.state
         for row in s.mirrors.rows.values():
-            if node == row.sole and knowledge.is_resync_held_up(s, row):
+            if node == row.sole and mirror_state.is_resync_held_up(s, row):
                 run_mirror_command(world, node, ["repair", row.name])
 
 

@@ -24,12 +24,14 @@ def _falsely_report_node_off(world: World, node: NodeId, words: Sequence[str]) -
     `words[0]` selects the source of the report: an `operator` who confirms without checking, or a fence `agent` that reports
     success too early.
     """
-    vm_world, daemon = world.vm_world, world.daemons.get(node)
+    vm_world = world.vm_world
+    daemon = world.daemons.get(node)
     if vm_world is None or daemon is None or not daemon.responsive or ProofKind.SUSPEND in vm_world.options.proofs:
         return None
     world.totem.cut([[node]])
     world.pause(node)
-    agent, errs = vm_world.nodes[node].agent, partial(_try_to_misjudge_node, world, daemon)
+    agent = vm_world.nodes[node].agent
+    errs = partial(_try_to_misjudge_node, world, daemon)
 
     def confirm_falsely() -> None:
         for at in sorted(world.daemons.keys() - {node}) if errs() else ():
@@ -54,7 +56,8 @@ def _try_to_misjudge_node(world: World, daemon: Daemon) -> bool:
     service, hold a lease, or be starting or receiving a VM.
     """
     assert world.vm_world is not None
-    machine, hypervisor = daemon.machine, world.vm_world.nodes[daemon.machine.id].hypervisor
+    machine = daemon.machine
+    hypervisor = world.vm_world.nodes[daemon.machine.id].hypervisor
     busy = hypervisor.jobs or any(instance.arriving for instance in hypervisor.instances.values())
     leased = machine.suspended or daemon.pump.core.state.lease.is_valid(daemon.now())
     if not daemon.alive or not daemon.paused or machine.service or machine.primary or busy or leased:

@@ -20,7 +20,8 @@ STARTS_MS = 200
 
 def _join_unrelated_process(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """An unrelated program on this node joins the CPG group, sends garbage, and replays messages from the group."""
-    corosync, pid = world.totem.nodes.get(node), FIRST_PID + world.heap.now % 10_000
+    corosync = world.totem.nodes.get(node)
+    pid = FIRST_PID + world.heap.now % 10_000
     there = [corosync is not None]
 
     def replay_message_and_repeat() -> None:
@@ -66,7 +67,9 @@ def draw_process_faults(seed: int, nodes: Sequence[NodeId], now: int, ends: int,
     found = []
     for _ in range(dice.choice((0, 0, 0, 1, 2, 4))):
         name = "second-process" if excluded else dice.choice(("second-process", "second-process", "late-leave"))
-        fault, at, node = PROCESS_FAULTS[name], dice.randint(now, ends), f"n{dice.choice(nodes)}"
+        fault = PROCESS_FAULTS[name]
+        at = dice.randint(now, ends)
+        node = f"n{dice.choice(nodes)}"
         target = f"master|{node}" if dice.random() < 0.5 else node
         found.append((at, name, target, fault.words(dice, nodes), dice.choice(fault.lasts) if fault.lasts else None))
     return found

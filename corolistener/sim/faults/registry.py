@@ -53,7 +53,8 @@ ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS | AR
 ALL_CONDITIONS |= MIRROR_CONDITIONS
 """All conditions by name."""
 
-MASTER, IT = "master", "it"
+MASTER = "master"
+IT = "it"
 LINE = re.compile(r"at (\d\S*) (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d*|it)((?: [^\s]+)*?)(?: for (\d\S*))?")
 
 

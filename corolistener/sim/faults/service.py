@@ -33,7 +33,8 @@ def _make_service_unkillable(world: World, node: NodeId, words: Sequence[str]) -
 
     Kills begin to fail only after this setting has reached all nodes.
     """
-    machine, stop_ms = world.machines[node], parse_milliseconds(words[0], bare="ms")
+    machine = world.machines[node]
+    stop_ms = parse_milliseconds(words[0], bare="ms")
     machine.stop_ms = machine.unkillable_ms = stop_ms - 2000
     usual = replace(world.options.serving, hook=world.serving.get(node, world.options.serving).hook)
     serving.set_service_config(world, node, replace(usual, stop_ms=stop_ms, killable=False))

@@ -16,7 +16,8 @@ DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
 STOP_MS = 810_000
 """When systemd kills a daemon that stops: sooner than by TimeoutStopSec of conf/corolistener.service."""
 MIRRORED_STOP_MS = 1_590_000
-OFF_MS, REBOOT_MS = 500, 5000
+OFF_MS = 500
+REBOOT_MS = 5000
 """The time from the daemon's exit to the end of the host's shutdown, and the shortest time from there to its next start."""
 
 
@@ -108,7 +109,9 @@ def _shut_host_down(world: World, node: NodeId, words: Sequence[str]) -> Undo | 
     The host boots when the fault ends, but not before it is off. With the word `reboots`, the daemon knows that.
     """
     machine = world.machines[node]
-    boot, daemon, again = machine.boot, world.daemons.get(node), False
+    boot = machine.boot
+    daemon = world.daemons.get(node)
+    again = False
     if not machine.powered:
         return None
 

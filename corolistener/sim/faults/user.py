@@ -22,17 +22,22 @@ LATE_MS = 600
 
 def _redefine_running_vm(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Change a running VM's definition, as a snapshot or a new device does. Does nothing while the VM is migrating."""
-    vm_world, name, now = world.vm_world, named(world, node, words[0]), world.heap.now
+    vm_world = world.vm_world
+    name = named(world, node, words[0])
+    now = world.heap.now
     if vm_world is None or name not in vm_world.users.vms:
         return
-    users, found = vm_world.users, [at.hypervisor for at in vm_world.nodes.values() if name in at.hypervisor.instances]
+    users = vm_world.users
+    found = [at.hypervisor for at in vm_world.nodes.values() if name in at.hypervisor.instances]
     if len(found) != 1 or not found[0].answers or found[0].frozen:
         return
-    instance, vm = found[0].instances[name], users.vms[name]
+    instance = found[0].instances[name]
+    vm = users.vms[name]
     if not instance.running or instance.vm.uuid != vm.uuid:
         return
     new = f"{vm.definition.partition(REVISED)[0]}{REVISED}{now}"
-    instance.vm, users.vms[name] = replace(instance.vm, definition=new), replace(vm, definition=new)
+    instance.vm = replace(instance.vm, definition=new)
+    users.vms[name] = replace(vm, definition=new)
     found[0].report_instance_change(name)
     call_once_cluster_knows(
         vm_world, name, lambda each: each.vm.definition == new, lambda: users.redefined.update({(name, vm.uuid): now})
@@ -60,7 +65,8 @@ def _migrate_with_lost_answer(world: World, node: NodeId, words: Sequence[str]) 
 
 def _request_vm_forget(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate `vm forget`. With a second argument, the user shuts the VM down that many ms before the request."""
-    vm_world, name = world.vm_world, named(world, node, words[0])
+    vm_world = world.vm_world
+    name = named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
         return
     if words[1:]:
@@ -73,7 +79,8 @@ def _request_vm_forget(world: World, node: NodeId, words: Sequence[str]) -> None
 
 def _recreate_vm_with_new_uuid(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Shut a VM down and undefine it. After `words[1]` ms, create a VM with the same name and a new UUID on this node."""
-    vm_world, name = world.vm_world, named(world, node, words[0])
+    vm_world = world.vm_world
+    name = named(world, node, words[0])
     if vm_world is None or name not in vm_world.users.vms:
         return
 

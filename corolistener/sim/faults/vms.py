@@ -54,7 +54,8 @@ def _start_vm_by_hand(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 def _start_stopped_vm_by_hand(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate a user who starts a shut-down VM again on its assigned node."""
-    name, vm_world = _resolve_vm_argument(world, node, words[0]), world.vm_world
+    name = _resolve_vm_argument(world, node, words[0])
+    vm_world = world.vm_world
     row = vm_world.newest().placements.get(name) if vm_world is not None else None
     if vm_world is not None and row is not None and not vm_world.users.wanted.get(name, True):
         vm_world.start_vm_by_hand(name, row.node)
@@ -129,7 +130,8 @@ def _break_storage_path(state: str, world: World, node: NodeId, words: Sequence[
     if world.vm_world is None:
         return None
     late_ms = next((int(word.removeprefix("notice=")) for word in words if word.startswith("notice=")), NOTICE_MS)
-    path, hypervisor = world.vm_world.nodes[node].path, world.vm_world.nodes[node].hypervisor
+    path = world.vm_world.nodes[node].path
+    hypervisor = world.vm_world.nodes[node].hypervisor
     path.set_state(state, late_ms)
     if state == "hangs" and "writing" in words:
         hypervisor.writing |= {
@@ -304,7 +306,8 @@ def _draw_hang_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     return (f"vm-{operation}{dice.choice(('', '-fails'))}",) if dice.random() < 0.9 else ("vm-migrate-both",)
 
 
-named, vm_words = _resolve_vm_argument, _draw_vm_words
+named = _resolve_vm_argument
+vm_words = _draw_vm_words
 LONG = (500, 2000, 6000, 12_000, 25_000)
 VM_FAULTS: dict[str, Fault] = {
     "vm-created": Fault(_create_vm, 0),

@@ -28,7 +28,9 @@ def _change_votes_with_retries(world: World, node: NodeId, words: Sequence[str])
     `n2 +1` gives node 2 one more vote, and `n2 -1` removes one vote. If the result would be below 0 or above VOTES_MOST, the
     opposite change is made.
     """
-    other, step, deadline = NodeId(int(words[0].removeprefix("n"))), int(words[1]), world.heap.now + TRYING_MS
+    other = NodeId(int(words[0].removeprefix("n")))
+    step = int(words[1])
+    deadline = world.heap.now + TRYING_MS
 
     def try_and_repeat() -> None:
         if not _try_to_push_vote_change(world, node, other, step) and world.heap.now < deadline:
@@ -42,7 +44,8 @@ def _try_to_push_vote_change(world: World, asked: NodeId, node: NodeId, step: in
     daemon = world.daemons.get(asked)
     if daemon is None or not daemon.responsive:
         return False
-    roster, (cluster, text) = daemon.pump.core.nodes_and_votes(), daemon.machine.disk.load()
+    roster = daemon.pump.core.nodes_and_votes()
+    (cluster, text) = daemon.machine.disk.load()
     if not roster.in_step or cluster.id != roster.config:
         return False
     before = roster.votes.get(node, 1)

@@ -34,7 +34,10 @@ class Agent:
     """The fence agent for one machine."""
 
     def __init__(self, node: NodeId, heap: Heap, chance: Chance, switch_off: Callable[[], None]) -> None:
-        self.node, self.heap, self.chance, self.switch_off = node, heap, chance, switch_off
+        self.node = node
+        self.heap = heap
+        self.chance = chance
+        self.switch_off = switch_off
         self.manner = Manner.WORKS
         self.latency_ms: int | None = None
         self.reports_early: Callable[[], bool] = lambda: False

@@ -8,7 +8,8 @@ from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.ids import NodeId, VmName
 
-EVERY, MOST = 3, 30
+EVERY = 3
+MOST = 30
 """EVERY is the number of writes between two backups of the ledger. MOST is the number of backups that are kept."""
 
 
@@ -51,7 +52,9 @@ class Memory:
 
     def write(self, action: Record) -> None:
         if action.whole:
-            self.ledger, self.doubt, self.was = Ledger(), "", Version()
+            self.ledger = Ledger()
+            self.doubt = ""
+            self.was = Version()
         self.ledger.apply_rows(action.rows)
         self.version = action.version
         self.heard = dict(action.heard)
@@ -70,7 +73,9 @@ class Memory:
         that the daemon cannot detect the replacement.
         """
         self.was = max(self.was, self.version)
-        self.version, self.heard, self.doubt = backup.version, dict(backup.heard), doubt
+        self.version = backup.version
+        self.heard = dict(backup.heard)
+        self.doubt = doubt
         self.ledger = Ledger()
         self.ledger.apply_rows(backup.rows)
         self.backups.clear()

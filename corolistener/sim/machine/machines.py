@@ -147,7 +147,8 @@ class Machine:
         self.locks.clear()
         self.hung.clear()
         self.ailments.died.clear()
-        self.frozen, self.deadline = False, None
+        self.frozen = False
+        self.deadline = None
         self.permit = None
         self.hold = HoldReport(drifts=self.hold.drifts)
 
@@ -160,7 +161,8 @@ class Machine:
 
     def reasons_unfit_for_master(self, addressed: bool) -> tuple[str, ...]:
         """Return the reasons why this machine cannot act as master."""
-        device, hook = self.device or not addressed, self.hook
+        device = self.device or not addressed
+        hook = self.hook
         found = (
             (self.state_disk_error, bool(self.state_disk_error)),
             ("no device", not device),
@@ -173,7 +175,8 @@ class Machine:
         """Kill the "service" or the "database", if it runs. A "hung" database stays a primary."""
         if self.service if what == "service" else self.primary:
             self.ailments.died.setdefault("service" if what == "service" else "database", now)
-        self.service, self.primary = self.service and what != "service", self.primary and what != "database"
+        self.service = self.service and what != "service"
+        self.primary = self.primary and what != "database"
 
     def duty_check_result(self, duty: str, now: int) -> tuple[bool | None, str]:
         """Return the result of a check of the service or the database."""
@@ -207,7 +210,8 @@ class Machine:
         """Release the cloud IP, the locks and the service, as cli/let_go does after the daemon has exited permanently."""
         self.address = self.service = self.primary = False
         self.locks.clear()
-        self.kills, self.deadline = self.kills + 1, Instant(0)
+        self.kills = self.kills + 1
+        self.deadline = Instant(0)
 
 
 def execute_on_machine(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> Outcome:
@@ -345,7 +349,8 @@ class Port:
     """Executes the actions of one lane in the simulator, which determines the duration and the outcome of each action."""
 
     def __init__(self, begin: Begin, heap: Heap) -> None:
-        self._begin, self._heap = begin, heap
+        self._begin = begin
+        self._heap = heap
 
     def start(self, action: TicketedAction, finish: Finish) -> Cancel:
         """Begin the action. An exception aborts the whole simulation, because otherwise it would look like a failed action."""

@@ -18,7 +18,8 @@ class Pings:
     """A VM answers while it executes. `echoes`: the VMs whose address another machine answers for."""
 
     def __init__(self, heap: Heap, executions: Executions) -> None:
-        self.heap, self.executions = heap, executions
+        self.heap = heap
+        self.executions = executions
         self.echoes: set[VmName] = set()
         self.heard: list[tuple[int, NodeId]] = []
         """When a member got an answer, with the lost node that it asked about."""
@@ -34,7 +35,8 @@ class Pings:
             elif "dns" in faults:
                 finish(Outcome(Result.DONE, facts=tuple((name, UNKNOWN) for name in signs)))
             else:
-                self.heard += [(self.heap.now, action.node)] * (ALIVE in signs.values())
+                if ALIVE in signs.values():
+                    self.heard += [(self.heap.now, action.node)]
                 finish(Outcome(Result.DONE, facts=tuple(signs.items())))
 
         if "ping" not in faults:

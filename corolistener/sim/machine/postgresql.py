@@ -36,7 +36,12 @@ class Postgres:
         about = Server(system=self.system, empty=self.empty, why=self.why, refused=self.refused)
         if self.is_answering(now):
             return about._replace(state=state, history=self.history, position=self.position, replayed=self.position)
-        stopped = databases.NO_DATA if not self.system else databases.FAILED if self.broken else databases.STOPPED
+        if not self.system:
+            stopped = databases.NO_DATA
+        elif self.broken:
+            stopped = databases.FAILED
+        else:
+            stopped = databases.STOPPED
         return about._replace(state=stopped if self.ready_at is None else databases.STARTING)
 
     def common_wal_position(self, other: "Postgres") -> int:
@@ -46,7 +51,10 @@ class Postgres:
 
     def copy_data_from(self, other: "Postgres") -> None:
         """Make the data equal to another server's."""
-        self.system, self.history, self.position, self.empty = other.system, other.history, other.position, other.empty
+        self.system = other.system
+        self.history = other.history
+        self.position = other.position
+        self.empty = other.empty
 
     def count_missing_commits(self, confirmed: dict[Branch, int]) -> int:
         """Return how many confirmed commits are missing here. `confirmed` has the last such position of each branch."""

@@ -48,7 +48,8 @@ class SharedDisk:
 
     def _overwrite_place(self, place: int, node: NodeId, cell: Cell | None) -> None:
         """Overwrite one place. A record has several copies, so neither a torn nor a late write hides the newest one."""
-        slot, newest = self.slots.setdefault(node, {}), self.newest_cell(node)
+        slot = self.slots.setdefault(node, {})
+        newest = self.newest_cell(node)
         hides = newest is not None and slot.get(place % RING) is newest and (cell is None or cell.rank < newest.rank)
         slot[(place + hides) % RING] = cell
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine.belongings import LocalBelongings

@@ -18,8 +18,11 @@ class Watchdog:
     """
 
     def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
-        self.heap, self.timeout_ms, self.bite = heap, timeout_ms, bite
-        self.first_ms, self.most_ms = timeout_ms, 600_000
+        self.heap = heap
+        self.timeout_ms = timeout_ms
+        self.bite = bite
+        self.first_ms = timeout_ms
+        self.most_ms = 600_000
         self.works = True
         self.kept = True
         self.feeds_slowly = False
@@ -34,7 +37,8 @@ class Watchdog:
     def open(self, timeout_ms: int = 0) -> int:
         """Arm the watchdog, unless it is still armed from a previous daemon. Returns the device's timeout in ms."""
         if self.timeout_ms and not self.armed:
-            self.armed_at, self.timeout_ms = self.heap.now, timeout_ms or self.first_ms
+            self.armed_at = self.heap.now
+            self.timeout_ms = timeout_ms or self.first_ms
             self._restart_timer()
         return self.timeout_ms
 
@@ -73,7 +77,8 @@ class Watchdog:
     def pause_timer(self) -> None:
         """Pause the watchdog's timer, as happens in a suspended virtual machine."""
         if self.fed_at is not None:
-            self.held, self.fed_at = self.heap.now - self.fed_at, -1
+            self.held = self.heap.now - self.fed_at
+            self.fed_at = -1
 
     def resume_timer(self) -> None:
         """Resume the watchdog's timer with the remaining time."""

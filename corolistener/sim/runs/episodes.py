@@ -39,7 +39,8 @@ def draw_episodes(dice: Random, nodes: list[NodeId], begin: int, end: int, barre
 def _draw_fail_return_fail(dice: Random, nodes: list[NodeId], now: int) -> Iterator[Entry]:
     """Generate this sequence: a node fails, usually long enough for its VMs to be relocated. Then the node returns, receives
     VMs, and fails again."""
-    node, away = dice.choice(nodes), dice.choice(LONG_MS)
+    node = dice.choice(nodes)
+    away = dice.choice(LONG_MS)
     yield _draw_fault_entry(dice, nodes, now, dice.choice(AWAY), f"n{node}", away)
     now += away + dice.choice((4000, 8000, 12_000))
     yield _draw_fault_entry(dice, nodes, now, "operator-fills", f"n{node}")
@@ -91,7 +92,9 @@ def _draw_rollback_in_majority(dice: Random, nodes: list[NodeId], now: int) -> I
     """Generate this sequence: a minority of nodes is off and misses many ledger changes. Then one up-to-date node has its
     ledger rolled back, and all other up-to-date nodes lose power."""
     order = dice.sample(nodes, len(nodes))
-    away, back, rest = order[: (len(nodes) - 1) // 2], order[-1], order[(len(nodes) - 1) // 2 : -1]
+    away = order[: (len(nodes) - 1) // 2]
+    back = order[-1]
+    rest = order[(len(nodes) - 1) // 2 : -1]
     for node in away:
         yield Entry(now, "power-off", f"n{node}", (), 14_000)
     for later in (6000, 8000):

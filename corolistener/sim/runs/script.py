@@ -52,7 +52,8 @@ HIDDEN = {
     *HIDDEN_OF_VMS,
 }
 SILENT = {"ReadConfig", "AnnounceAddress", "Record", "FeedWatchdog", "SwitchWatchdog"}
-TOGETHER_MS, SETTLE_MS = 100, 60_000
+TOGETHER_MS = 100
+SETTLE_MS = 60_000
 
 
 @dataclass(slots=True)

@@ -54,4 +54,4 @@ class FaultVerbs:
         for node, daemon in sorted(self.w.daemons.items()):
             status = daemon.pump.core.status(Instant(self.w.heap.now))
             held_back = "".join(f" n{each}" for each in status["held_back_by"])
-            self.extra.append(f"n{node}: level {status['level']}" + f", held back by{held_back}" * bool(held_back))
+            self.extra.append(f"n{node}: level {status['level']}" + (f", held back by{held_back}" if held_back else ""))

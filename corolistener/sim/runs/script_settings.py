@@ -38,7 +38,8 @@ class SettingsVerbs:
 
     def do_database_server(self, name: str, state: str) -> None:
         """Put [database] into the settings of a node, or take it out: `database-server n2 on|off`."""
-        node, has = _parse_node(name), state == "on"
+        node = _parse_node(name)
+        has = state == "on"
         self.w.machines[node].postgresql = has
         serving.set_service_config(self.w, node, replace(self.w.options.serving, promotes=has))
 

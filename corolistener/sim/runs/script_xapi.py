@@ -47,7 +47,8 @@ class XapiVerbs:
         """Show each host's snapshot. For each host in it: Live, Master, Access, Corrupted, eXcluded."""
         xapi, nodes = self._xapi_and_hosts()
         for node in nodes:
-            liveset, hosts = xapi.livesets.get(node), []
+            liveset = xapi.livesets.get(node)
+            hosts = []
             for each in liveset.hosts if liveset is not None else ():
                 flags = each.live, each.master, each.access, each.corrupted, each.excluded
                 hosts.append(

@@ -39,14 +39,14 @@ from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import draw_episodes
 from corolistener.sim.runs.seeds_defaults import default_options, default_vm_words, uses_default_settings
-from corolistener.sim.runs.seeds_disk import draw_disk_faults
-from corolistener.sim.runs.seeds_vms import draw_hold_words, draw_vms
+from corolistener.sim.runs.seeds_vms import draw_disk_faults, draw_hold_words, draw_vms
 from corolistener.sim.runs.seeds_votes import draw_quorum_setup, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
 from corolistener.sim.world.options import Options, parse_vm_options
 from corolistener.sim.world.world import Predicate, World
 
-NODES_LEAST, NODES_MOST = 2, 9
+NODES_LEAST = 2
+NODES_MOST = 9
 FAULTS_MS = 60_000
 HEALED_MS = 150_000
 STEADY_MS = 6_000
@@ -78,7 +78,8 @@ IDENTITIES = 0.35
 """The fraction of runs in which users and administrators change the identity of VMs."""
 OUTAGES = ("", "", "power-off", "cut")
 """The last fault of a run. The other faults are so frequent that few of them outlast the deadline of a takeover."""
-NOTICED_MS, OUTAGE_MS = 6000, 300_000
+NOTICED_MS = 6000
+OUTAGE_MS = 300_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +113,7 @@ class Plan:
         return [
             f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then {then}",
             *self._setup_commands(),
-            *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
+            *(["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] if self.weights else []),
         ]
 
     def format_as_story(self, reason: str) -> str:
@@ -120,7 +121,8 @@ class Plan:
         absent = "".join(f" n{node}" for node in self.absent)
         ends = [f"until {self.ends}ms"]
         ends += [f"lose-as-planned {self.seed}"] if self.loses else [f"heal-everything{absent}", f"settle-for-good{absent}"]
-        ends += [f"outage {self.outage}"] * bool(self.outage)
+        if self.outage:
+            ends += [f"outage {self.outage}"]
         return "\n".join(
             [*(f"# {line}" for line in reason.splitlines()), "", *self._setup_commands(), *map(str, self.entries), *ends, ""]
         )
@@ -133,22 +135,22 @@ class Plan:
             "replication=" + ",".join(self.replication),
             f"seed={self.seed}",
             *(f"{field.name}={getattr(o.timing, field.name)}" for field in changed),
-            *["keep"] * (o.on_takeover is OnTakeover.KEEP),
+            *(["keep"] if o.on_takeover is OnTakeover.KEEP else []),
             *["database"] * o.database,
             *["postgresql"] * o.serving.promotes,
-            *[f"commits={o.commits}"] * (o.commits is not None),
+            *([f"commits={o.commits}"] if o.commits is not None else []),
             *["manager"] * o.serving.relocates,
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
-            *[f"repeats={o.repeats}"] * bool(o.repeats),
-            *["disk"] * (o.disk is not None),
+            *([f"repeats={o.repeats}"] if o.repeats else []),
+            *(["disk"] if o.disk is not None else []),
             *(["arbiter", f"prefer={o.disk.prefer}"] if o.disk is not None and o.disk.arbiter else []),
             *o.quorum.story_arguments(),
-            *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
+            *([f"later={','.join(f'n{node}' for node in self.later)}"] if self.later else []),
         ]
         return [
             f"nodes {len(self.priorities)} {' '.join(words)}",
-            *[f"vms {' '.join(self.vms)}"] * bool(self.vms),
+            *([f"vms {' '.join(self.vms)}"] if self.vms else []),
             *["quorum-first"] * self.quorum_first,
             *(f"power-at {when}ms n{node}" for when, node in self.boots),
         ]
@@ -163,16 +165,25 @@ def draw_plan(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: i
     replication = tuple(dice.choice(("on", "on", "off", "-")) for _ in range(count))
     names = [NodeId(number) for number in range(1, count + 1)]
     boots, now = _draw_boot_times(dice, names)
-    now_first, faults = now, FAULTS_WITH_VMS if vms else FAULTS
+    now_first = now
+    faults = FAULTS_WITH_VMS if vms else FAULTS
     weights = _draw_fault_weights(dice, faults)
-    quorum_first, ends = dice.random() < 0.3, now + faults_ms
+    quorum_first = dice.random() < 0.3
+    ends = now + faults_ms
     entries: list[Entry] = []
-    conditions, words, absent, pace = CONDITIONS, tuple[str, ...](), tuple[NodeId, ...](), 1
+    conditions = CONDITIONS
+    words = tuple[str, ...]()
+    absent = tuple[NodeId, ...]()
+    pace = 1
     if vms:
         drawn = draw_vms(dice, vms, names, now, ends)
         entries += drawn.created
-        now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, CONDITIONS_WITH_VMS
-        absent, pace = drawn.absent, dice.choice(PACES)
+        now = now + CREATING_MS
+        ends = ends + CREATING_MS
+        words = drawn.words
+        conditions = CONDITIONS_WITH_VMS
+        absent = drawn.absent
+        pace = dice.choice(PACES)
         entries += draw_episodes(dice, names, now, ends, drawn.excluded)
         words += draw_hold_words(seed)
         options.vms = parse_vm_options(words)
@@ -227,7 +238,8 @@ def _draw_cluster_options(dice: Random, count: int) -> Options:
 
 def _draw_boot_times(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int, NodeId]], int]:
     """Return when each node is powered on, and the time at which faults may begin."""
-    boots, now = [], 0
+    boots = []
+    now = 0
     for node in dice.sample(nodes, len(nodes)):
         boots.append((now, node))
         now += dice.choice((0, 0, 10, 700, 5000))
@@ -236,7 +248,7 @@ def _draw_boot_times(dice: Random, nodes: list[NodeId]) -> tuple[list[tuple[int,
 
 def _zero_excluded_weights(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> tuple[tuple[str, int], ...]:
     """Set the weights of the excluded faults to 0. If no fault remains, use only `cut`."""
-    left = tuple((name, weight * (name not in excluded)) for name, weight in weights)
+    left = tuple((name, 0 if name in excluded else weight) for name, weight in weights)
     return left if any(weight for _, weight in left) else (("cut", 1),)
 
 
@@ -262,7 +274,9 @@ def _with_staying_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
 
 def _with_nodelist_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
     """Add nodelist changes to the plan. Drop rollbacks and permanent outages if the ledger could lose its majority."""
-    options, entries, absent = plan.options, list(plan.entries), plan.absent
+    options = plan.options
+    entries = list(plan.entries)
+    absent = plan.absent
     plain = not options.two_node and options.quorum == QuorumOptions()
     later, comings = draw_nodelist_changes(plan.seed, nodes, now, plan.ends) if plain else ((), [])
     young = bool(comings) or any(each.fault == "daemon-installed" for each in entries)
@@ -285,8 +299,11 @@ def _draw_installation(
 
 def _draw_fault_weights(dice: Random, faults: Mapping[str, Fault]) -> tuple[tuple[str, int], ...]:
     share = dice.choice(SHARES)
-    drawn = tuple((name, each.weight * dice.choice((1, 1, 1, 3)) * (dice.random() < share)) for name, each in faults.items())
-    return drawn if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
+    drawn = []
+    for name, each in faults.items():
+        weight = each.weight * dice.choice((1, 1, 1, 3))
+        drawn.append((name, weight if dice.random() < share else 0))
+    return tuple(drawn) if any(weight for _, weight in drawn) else tuple((name, each.weight) for name, each in faults.items())
 
 
 def _draw_fault_entry(
@@ -294,9 +311,15 @@ def _draw_fault_entry(
 ) -> Entry:
     """Generate a random fault. Half of all faults hit the master; a quarter are triggered by a condition."""
     name = dice.choices([name for name, _ in weights], [weight for _, weight in weights])[0]
-    fault, node = ALL_FAULTS[name], f"n{dice.choice(nodes)}"
+    fault = ALL_FAULTS[name]
+    node = f"n{dice.choice(nodes)}"
     when = dice.choice(sorted(conditions)) if dice.random() < CONDITIONAL else None
-    target = f"{MASTER}|{node}" if dice.random() < 0.5 else IT if when is not None else node
+    if dice.random() < 0.5:
+        target = f"{MASTER}|{node}"
+    elif when is not None:
+        target = IT
+    else:
+        target = node
     lasts = dice.choice(fault.lasts) if fault.lasts else None
     return Entry(now, name, target, fault.words(dice, nodes), lasts, when)
 
@@ -305,7 +328,7 @@ def _draw_identity_faults(dice: Random, nodes: list[NodeId], now: int, ends: int
     """Generate a few faults that change VM identities. The fault `vm-hidden` restarts a daemon, so it is omitted if `excluded`
     contains the faults that kill daemons."""
     barred = {"vm-hidden"} if "daemon-killed" in excluded else set()
-    weights = tuple((name, fault.weight * (name not in barred)) for name, fault in IDENTITY_FAULTS.items())
+    weights = tuple((name, 0 if name in barred else fault.weight) for name, fault in IDENTITY_FAULTS.items())
     return [_draw_fault_entry(dice, dice.randint(now, ends), weights, nodes, CONDITIONS) for _ in range(dice.randint(1, 5))]
 
 
@@ -346,7 +369,8 @@ class Played:
                 play_final_outage(self.world, self.plan.outage)
         except Exception as error:
             said = str(error) if isinstance(error, checker.Violated) else f"{type(error).__name__}: {error}"
-            self.violation, self.error = f"at {self.world.heap.now} ms: {said}", error
+            self.violation = f"at {self.world.heap.now} ms: {said}"
+            self.error = error
             raise checker.Violated(self.violation) from error
 
 
@@ -392,7 +416,8 @@ def clear_all_faults(world: World, absent: Sequence[NodeId] = ()) -> None:
 
 def run_until_settled(world: World, absent: Sequence[NodeId] = ()) -> None:
     """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
-    steady, asked = 0, world.heap.now
+    steady = 0
+    asked = world.heap.now
     why: str | None = "not looked"
     guests = world.vm_world.users.guests.values() if world.vm_world is not None else ()
     migration_ms = max((2000 * guest.used // LINK for guest in guests), default=0)  # the first round, and all later ones

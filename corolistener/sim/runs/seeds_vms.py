@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from random import Random
 
 from corolistener.ids import NodeId
-from corolistener.sim.faults.registry import Entry
+from corolistener.sim.faults.disk import DISK_CONDITIONS, DISK_FAULTS
+from corolistener.sim.faults.registry import IT, Entry
 from corolistener.sim.faults.vms import TRUSTING, VMS_MOST
 
 FENCING = (
@@ -48,7 +49,7 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
     memory = ",".join(f"{max(tight + dice.randint(-4, 8), 8)}G" for _ in nodes)
     fencing = dice.choice(FENCING)
     words = [*fencing, f"memory={memory}", f"boots={dice.choice(('5s', '20s', '20s', 'never'))}"]
-    words += [f"limit={max(2, count)}"] * (dice.random() < 0.2) + [f"parallel={dice.choice((1, 4))}"]
+    words += ([f"limit={max(2, count)}"] if dice.random() < 0.2 else []) + [f"parallel={dice.choice((1, 4))}"]
     room = {node: int(text.removesuffix("G")) for node, text in zip(nodes, memory.split(","), strict=True)}
     created = []
     for number, size in enumerate(sizes, 1):
@@ -60,7 +61,7 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
         created.append(
             Entry(at, "vm-created", f"n{node}", (f"v{number}", f"memory={size}G", *_draw_vm_policy_words(dice, nodes, node)))
         )
-    words += [f"shutdown={dice.choice(('migrate', 'migrate', 'stop', 'refuse'))}"] + ["locks"] * (dice.random() < 0.5)
+    words += [f"shutdown={dice.choice(('migrate', 'migrate', 'stop', 'refuse'))}"] + (["locks"] if dice.random() < 0.5 else [])
     excluded = TRUSTING if "suspend" in " ".join(fencing) else frozenset()
     if "weak" not in fencing:
         excluded |= {"machine-suspended"}
@@ -88,4 +89,27 @@ def _draw_vm_policy_words(dice: Random, nodes: list[NodeId], node: NodeId) -> li
         found.append(f"nodes={','.join(f'n{each}' for each in sorted({node, dice.choice(nodes)}))}")
     if dice.random() < 0.15:
         found.append(f"{dice.choice(('apart', 'apart', 'together'))}={dice.choice('gh')}")
+    return found
+
+
+# -- Gives some random runs with VMs a heartbeat disk, and draws its faults.
+
+
+SHARE = 0.35
+FIRST_SEED = 1_000_000
+"""Lower seeds have no disk: tests name them, and a disk would change their runs."""
+
+
+def draw_disk_faults(seed: int, nodes: list[NodeId], now: int, ends: int) -> list[Entry] | None:
+    """Return the faults of the disk between `now` and `ends`; None if this run has no disk."""
+    dice = Random(f"disk {seed}")
+    if seed < FIRST_SEED or dice.random() >= SHARE:
+        return None
+    found = []
+    for name in dice.choices(list(DISK_FAULTS), [each.weight for each in DISK_FAULTS.values()], k=dice.choice((0, 2, 8))):
+        fault = DISK_FAULTS[name]
+        when = dice.choice((None, None, *DISK_CONDITIONS))
+        target = IT if when else f"n{dice.choice(nodes)}"
+        lasts = dice.choice(fault.lasts) if fault.lasts else None
+        found.append(Entry(dice.randint(now, ends), name, target, fault.words(dice, nodes), lasts, when))
     return found

@@ -69,7 +69,8 @@ def draw_quorum_setup(seed: int, nodes: list[NodeId], begin: int, ends: int) -> 
     dice = Random(f"votes of {seed}")
     options = QuorumOptions() if dice.random() < PLAIN else dice.choice(KINDS)(dice, len(nodes))
     faults = [name for name in VOTES_FAULTS if options.device or not name.startswith("device")]
-    entries, now = list[Entry](), begin
+    entries = list[Entry]()
+    now = begin
     if options != QuorumOptions() and dice.random() < 0.3:
         entries.append(_draw_partition(dice, nodes, 0, dice.choice(APART_MS)))  # the cluster boots with a partitioned network
     for _ in range(dice.choice(SHARES)):

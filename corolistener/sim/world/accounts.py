@@ -114,7 +114,9 @@ def is_durable(world: Nodes, disks: Collection[NodeId], asked: NodeId) -> bool:
     if not disks:
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
-    known, every, behind = set(ledger.known), current_voters(world), sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
+    known = set(ledger.known)
+    every = current_voters(world)
+    behind = sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
     files = {
         _valid_voters(every, _voters_of_conf(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks)
     }
@@ -132,7 +134,8 @@ def can_commit(world: Nodes, disks: Collection[NodeId]) -> bool:
     if not disks or not is_durable(world, disks, next(iter(disks))):
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
-    out, behind = sync.nodes_in_state(ledger, sync.OUT), sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
+    out = sync.nodes_in_state(ledger, sync.OUT)
+    behind = sync.nodes_in_state(ledger, sync.OUT, sync.RETURNING)
     voting = current_voters(world).nodes_with_vote(ledger.known)
     needed = (voting - behind, voting - out) if behind else ()
     return all(nodes <= set(disks) or have_majority(world, nodes & set(disks)) for nodes in needed)
@@ -164,7 +167,8 @@ def is_in_majority_ring(world: Nodes, node: NodeId, every: Voters) -> bool:
     corosync = world.totem.nodes.get(node)
     if corosync is None:
         return False
-    machine, device = world.machines[node], world.totem.arbiter.votes_for(corosync.ring)
+    machine = world.machines[node]
+    device = world.totem.arbiter.votes_for(corosync.ring)
     known = frozenset(machine.memory.ledger.known)
     own = _voters_of_conf(machine.disk.text, world.options.quorum)
     nodes = corosync.ring.nodes

@@ -30,17 +30,22 @@ def begin_action(
 ) -> Cancel:
     """Begin an action. Returns the function that cancels it. `database` is the hook, which returns its failures."""
     daemon.count_down_to_crash()
-    world, machine, boot = daemon.world, daemon.machine, daemon.machine.boot
+    world = daemon.world
+    machine = daemon.machine
+    boot = daemon.machine.boot
     world.tell(machine.id, action)
     refused = machine.consume_kill_failure(action)
     if isinstance(action, KillService) and not refused:
-        machine.kills, machine.jobs_until = machine.kills + 1, 0
-    kills, over = machine.kills, False
+        machine.kills = machine.kills + 1
+        machine.jobs_until = 0
+    kills = machine.kills
+    over = False
     world.checker.begins(machine, action)
 
     def check_and_execute() -> Outcome:
         world.checker.before(machine, action)
-        text, file = machine.disk.text, machine.disk.load()[0].id if lane_kind(action) == "config" else None
+        text = machine.disk.text
+        file = machine.disk.load()[0].id if lane_kind(action) == "config" else None
         if isinstance(action, corosync_lane.Asked):
             return corosync_lane.execute_action(world, machine.id, action)
         machine.ailments.started = machine.ailments.started if machine.service else world.heap.now

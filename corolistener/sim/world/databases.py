@@ -15,7 +15,8 @@ from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.postgresql import COMMIT, SYSTEM, Postgres
 from corolistener.sim.world.nodes import Nodes
 
-COMMIT_MS, REPORT_MS = 500, 5000
+COMMIT_MS = 500
+REPORT_MS = 5000
 REPLAY_MS = (0, 0, 8000)
 
 
@@ -28,7 +29,9 @@ class Databases:
     """
 
     def __init__(self, world: Nodes, sync: int) -> None:
-        self.world, self.sync, self.lost = world, sync, 0
+        self.world = world
+        self.sync = sync
+        self.lost = 0
         self.servers = {node: Postgres() for node in world.machines}
         self.confirmed: dict[Branch, int] = {}
         self._promotions = 0
@@ -51,7 +54,8 @@ class Databases:
         return up and not server.broken and not server.cut and server.system == SYSTEM
 
     def _can_reach_server(self, node: NodeId, other: NodeId) -> bool:
-        machine, servers = self.world.machines[other], self.servers
+        machine = self.world.machines[other]
+        servers = self.servers
         up = machine.powered and not machine.frozen and servers[other].is_answering(self.world.heap.now)
         return up and not servers[node].cut and not servers[other].cut and self.world.totem.can_reach(node, other)
 
@@ -71,7 +75,8 @@ class Databases:
     def _commit_and_replicate(self) -> None:
         for node in self._running_primaries():
             server = self.servers[node]
-            server.position, server.empty = server.position + COMMIT, False
+            server.position = server.position + COMMIT
+            server.empty = False
             standbys = [other for other in self._streaming_standbys(node) if not self.world.chance.happens(0.3)]
             for other in standbys:
                 self.servers[other].copy_data_from(server)
@@ -110,13 +115,15 @@ class Databases:
 
     def run_hook(self, machine: Machine, action: TicketedAction) -> Outcome | None:
         """Do the hook's part of an action. Returns its outcome unless that is success."""
-        node, server = machine.id, self.servers[machine.id]
+        node = machine.id
+        server = self.servers[machine.id]
         match action:
             case TakeDatabase(stale=False):
                 outcome = self._try_to_promote(node, databases.loads(action.succession, Succession()))
                 server.refused = outcome is not None and outcome.result is Result.FAILED
             case FollowDatabase():
-                outcome, server.refused = self._follow_primary(node), False
+                outcome = self._follow_primary(node)
+                server.refused = False
             case StopService() | KillService():
                 self._stop_or_kill_primary(node, isinstance(action, StopService))
                 outcome = None
@@ -127,7 +134,8 @@ class Databases:
         return outcome
 
     def _start_server(self, node: NodeId) -> Outcome | None:
-        server, now = self.servers[node], self.world.heap.now
+        server = self.servers[node]
+        now = self.world.heap.now
         if server.ready_at is None and server.broken:
             return Outcome(Result.FAILED, "the server does not start")
         if server.ready_at is None and server.system:
@@ -163,7 +171,8 @@ class Databases:
                 self.lost += 0 if known.overruled else lost
                 self.confirmed.clear()
             self._promotions += 1
-            timeline, term = server.history[-1].timeline + 1, promotion.next_term(me, known)
+            timeline = server.history[-1].timeline + 1
+            term = promotion.next_term(me, known)
             server.history += (Branch(timeline, server.position, term, f"p{self._promotions}"),)
         return None
 

@@ -16,7 +16,8 @@ class DeadLocks:
     """`held`: for each VM, the machine that lost its power with an instance, and the end of the server's lease."""
 
     def __init__(self, world: Nodes, lock_ms: int) -> None:
-        self.world, self.lock_ms = world, lock_ms
+        self.world = world
+        self.lock_ms = lock_ms
         self.held: dict[VmName, tuple[NodeId, int]] = {}
 
     def on_power_off(self, node: NodeId, hypervisor: Hypervisor) -> None:
@@ -64,7 +65,8 @@ class DeadLocks:
 
     def run_release_hook(self, caller: NodeId, action: FreeDisks, finish: Finish) -> Cancel:
         """Run the hook. With the fault `volumes`, it hangs. With `activate-fails`, it fails."""
-        machine, cancelled = self.world.machines[caller], list[bool]()
+        machine = self.world.machines[caller]
+        cancelled = list[bool]()
         boot = machine.boot
 
         def finish_hook() -> None:

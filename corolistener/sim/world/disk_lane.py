@@ -9,7 +9,8 @@ from corolistener.ids import NodeId
 from corolistener.sim.machine.shared_disk import Path, SharedDisk
 from corolistener.sim.world.nodes import Daemon, Nodes
 
-WRITE_MS, READ_MS = (1, 1, 8), (2, 1, 15)
+WRITE_MS = (1, 1, 8)
+READ_MS = (2, 1, 15)
 RETRY_MS = 100
 """How often a call that hangs looks whether the path works again."""
 FAILED = Outcome(Result.FAILED, "Input/output error")
@@ -23,7 +24,8 @@ class DiskLane:
     """
 
     def __init__(self, world: Nodes) -> None:
-        self.world, self.content = world, SharedDisk()
+        self.world = world
+        self.content = SharedDisk()
         self.paths = {node: Path() for node in world.machines}
         self.places: dict[NodeId, tuple[int, Daemon | None]] = {}
         self.hindered: dict[NodeId, int] = {}
@@ -34,7 +36,8 @@ class DiskLane:
     def begin_beat(self, daemon: Daemon, action: TicketedAction, finish: Finish) -> Cancel:
         """Begin a beat. It cannot be cancelled: a timeout leaves it behind."""
         assert isinstance(action, BeatDisk)
-        world, node = self.world, daemon.machine.id
+        world = self.world
+        node = daemon.machine.id
         daemon.count_down_to_crash()
         world.checker.begins(daemon.machine, action)
         place, last = self.places.get(node, (0, None))
@@ -46,7 +49,9 @@ class DiskLane:
         return lambda: None
 
     def _write_beat(self, daemon: Daemon, boot: int, action: BeatDisk, place: int, finish: Finish, hung_ms: int = 0) -> None:
-        world, machine, cell = self.world, daemon.machine, action.cell
+        world = self.world
+        machine = daemon.machine
+        cell = action.cell
         path = self.paths[machine.id]
         if path != Path():
             self.hindered[machine.id] = world.heap.now

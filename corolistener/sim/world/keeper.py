@@ -11,7 +11,9 @@ from corolistener.sim.world import serving
 from corolistener.sim.world.nodes import Nodes
 
 LOOK_MS = 200
-KILL_MS, LET_GO_MS, REPORT_MS = (30, 5, 200), (600, 300, 1500), (250, 0, 500)
+KILL_MS = (30, 5, 200)
+LET_GO_MS = (600, 300, 1500)
+REPORT_MS = (250, 0, 500)
 KILL = KillService(Ticket(0), Reason.LEASE_ENDED)
 
 
@@ -19,7 +21,8 @@ class Keeper:
     """The keeper of one machine. `wake_at`: the time of its next look, or None. It makes one attempt at a time."""
 
     def __init__(self, world: Nodes, machine: Machine) -> None:
-        self.world, self.machine = world, machine
+        self.world = world
+        self.machine = machine
         self.wake_at: int | None = None
         self.busy = False
 
@@ -40,7 +43,9 @@ class Keeper:
     def _enforce_deadline(self, when: int) -> None:
         if when != self.wake_at:
             return
-        self.wake_at, world, machine = None, self.world, self.machine
+        self.wake_at = None
+        world = self.world
+        machine = self.machine
         if not machine.deadline:
             return
         if machine.frozen or not machine.keeper or self.busy:
@@ -59,19 +64,22 @@ class Keeper:
         return machine.unkillable_ms if machine.service and machine.unkillable_ms < machine.serves_ms else 0
 
     def _kill_service(self, boot: int, deadline: Instant) -> None:
-        world, machine = self.world, self.machine
+        world = self.world
+        machine = self.machine
         if machine.boot != boot or not machine.powered:
             self.busy = False
         elif machine.consume_kill_failure(KILL):
             world.heap.after(world.chance.draw_between(*KILL_MS), partial(self._kill_service, boot, deadline))
         else:
             machine.service = machine.primary = False
-            machine.kills, machine.jobs_until = machine.kills + 1, 0
+            machine.kills = machine.kills + 1
+            machine.jobs_until = 0
             world.heap.after(world.chance.draw_between(*LET_GO_MS), partial(self._run_cleanup_program, boot, deadline))
             world.changed()
 
     def _run_cleanup_program(self, boot: int, deadline: Instant) -> None:
-        world, machine = self.world, self.machine
+        world = self.world
+        machine = self.machine
         if machine.frozen:
             world.heap.after(LOOK_MS, partial(self._run_cleanup_program, boot, deadline))
             return

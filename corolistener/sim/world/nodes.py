@@ -109,12 +109,16 @@ class Daemon:
     """One daemon process: its event pump, its timer, and the calls that are queued while the process is paused."""
 
     def __init__(self, world: "Nodes", machine: Machine, incarnation: str) -> None:
-        self.world, self.machine = world, machine
-        self.alive, self.paused, self.connected = True, False, False
+        self.world = world
+        self.machine = machine
+        self.alive = True
+        self.paused = False
+        self.connected = False
         self.queue: deque[Callable[[], None]] = deque()
         self.wake_at: int | None = None
         self.armed: Instant | None = None
-        options, cluster = world.options, machine.disk.load()[0]
+        options = world.options
+        cluster = machine.disk.load()[0]
         boot = f"boot-{machine.id}-{machine.boot}"
         self.config = Config(
             machine.id, boot, incarnation, cluster, options.timing, options.cloud, options.on_takeover, options.database
@@ -194,7 +198,8 @@ class Daemon:
 
     def resume(self) -> None:
         """Resume the paused daemon: run the queued calls first, then handle the expired timers."""
-        self.paused, self.wake_at = False, None
+        self.paused = False
+        self.wake_at = None
         while self.queue:
             self.run_in_daemon(self.queue.popleft())
         self.run_in_daemon(lambda: self.pump.process_timeouts(self.now()))
@@ -260,7 +265,8 @@ class Nodes(ABC):
 
     def __init__(self, texts: dict[NodeId, bytes], options: Options, seed: int | None = None) -> None:
         self.options = options
-        self.heap, self.chance = Heap(), Chance(seed)
+        self.heap = Heap()
+        self.chance = Chance(seed)
         self.totem = Totem(self.heap, self.chance, self._deliver_corosync_events, self._on_config_version_refused)
         promotes = options.serving.promotes
         self.machines = {node: Machine(node, Disk(text), postgresql=promotes) for node, text in sorted(texts.items())}
@@ -268,7 +274,8 @@ class Nodes(ABC):
         self.drift = {node: self.chance.draw_between(0, -400, 400) for node in self.machines}
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
-        self.looked, self.requests = -PULSE_MS, 0
+        self.looked = -PULSE_MS
+        self.requests = 0
         self.named: set[NodeId] = set()
         """The nodes that were off when an operator named them in `recover --without`."""
         self.manager: dict[VmName, NodeId] = {}
@@ -348,7 +355,8 @@ class Nodes(ABC):
         machine = self.machines[node]
         if machine.powered or machine.disk.load()[0].find_node(node) is None:  # a node not in the nodelist cannot start yet
             return
-        machine.powered, machine.boot = True, machine.boot + 1
+        machine.powered = True
+        machine.boot = machine.boot + 1
         self.offset[node] = 1_000_000 * node + 5_000 * machine.boot - self.heap.now
         if corosync:
             self.start_corosync(node, pull)

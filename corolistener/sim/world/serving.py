@@ -56,7 +56,8 @@ def set_service_config(world: Nodes, node: NodeId, serving: Serving) -> None:
 
 def schedule_probe(world: Nodes, node: NodeId) -> None:
     """Schedule the daemon's check of whether this node is able to become master."""
-    daemon, machine = world.daemons.get(node), world.machines[node]
+    daemon = world.daemons.get(node)
+    machine = world.machines[node]
 
     def report_probe_result() -> None:
         if daemon is not None and world.daemons.get(node) is daemon:

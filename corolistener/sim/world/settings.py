@@ -10,7 +10,8 @@ USUAL: Said = (("version", "1"),)
 
 def vm_config_arguments(said: Said) -> dict[str, Any]:
     """Convert the fencing and shutdown settings into keyword arguments for the core's configuration class `VmConfig`."""
-    given, vms = dict(said), dict[str, Any]()
+    given = dict(said)
+    vms = dict[str, Any]()
     if "fencing.proofs" in given:
         vms["proofs"] = tuple(map(ProofKind, given["fencing.proofs"].split("+")))
     if "vms.on_shutdown" in given:

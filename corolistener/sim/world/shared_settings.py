@@ -62,7 +62,8 @@ class SharedSettings:
         return lambda: None
 
     def _finish_action(self, daemon: Daemon, action: StageSettings | InstallSettings, finish: Finish) -> None:
-        node, config = daemon.machine.id, action.config
+        node = daemon.machine.id
+        config = action.config
         files = self.files[node]
         if config not in files.stored and not any(self._can_serve_version(each, node, config) for each in action.sources):
             finish(Outcome(Result.FAILED, "it cannot be fetched"))
@@ -82,6 +83,7 @@ class SharedSettings:
         finish(Outcome(Result.DONE))
 
     def _can_serve_version(self, source: NodeId, node: NodeId, config: ConfigId) -> bool:
-        daemon, files = self.world.daemons.get(source), self.files[source]
+        daemon = self.world.daemons.get(source)
+        files = self.files[source]
         reached = daemon is not None and daemon.responsive and self.world.totem.can_reach(node, source)
         return reached and config in files.stored and files.fault != "closed"

@@ -19,7 +19,8 @@ class Volumes:
     """Changes `Hypervisor.volumes`, which holds the active volumes of a machine."""
 
     def __init__(self, world: Nodes, hypervisor: Callable[[NodeId], Hypervisor], lock_ms: int = 0) -> None:
-        self.world, self.hypervisor = world, hypervisor
+        self.world = world
+        self.hypervisor = hypervisor
         self.locks = DeadLocks(world, lock_ms)
         self.all: set[str] = set()
 
@@ -38,7 +39,8 @@ class Volumes:
         """Run the storage hook. With the fault `volumes`, it hangs."""
         if isinstance(action, FreeDisks):
             return self.locks.run_release_hook(node, action, finish)
-        machine, boot = self.world.machines[node], self.world.machines[node].boot
+        machine = self.world.machines[node]
+        boot = self.world.machines[node].boot
 
         def finish_hook() -> None:
             if machine.powered and machine.boot == boot:

@@ -6,12 +6,12 @@ from functools import partial
 
 from corolistener.core.model.config import Config, XapiConfig
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift
+from corolistener.core.protocol.events import DutyChecked
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.world import actions, corosync_lane, drift, serving
-from corolistener.sim.world.checks import Checks
 from corolistener.sim.world.databases import Databases
 from corolistener.sim.world.disk_lane import DiskLane
 from corolistener.sim.world.holds import Holds
@@ -126,3 +126,40 @@ class World(Nodes):
     def _on_frozen_changed(self, node: NodeId, frozen: bool) -> None:
         if self.vm_world is not None:
             self.vm_world.set_machine_frozen(node, frozen)
+
+
+# -- Simulates the checks of the master's service and database (effects/service/checks).
+
+
+CHECK_MS = 1000
+FIRST_MS = 10
+
+
+class Checks:
+    """Polls the duties that the core of one daemon wants checked, and reports each change."""
+
+    def __init__(self, daemon: Daemon) -> None:
+        self._daemon = daemon
+        self._runs: dict[str, int] = {}
+
+    def start_required_checks(self) -> None:
+        """Begin the checks that the core requires since its last step."""
+        before, self._runs = self._runs, self._daemon.pump.core.duties_to_check()
+        for duty, run in sorted(self._runs.items() - before.items()):
+            self._schedule_check(FIRST_MS, duty, run, None)
+
+    def _schedule_check(self, ms: int, duty: str, run: int, told: DutyChecked | None) -> None:
+        self._daemon.world.heap.after(ms, lambda: self._check_duty_and_repeat(duty, run, told))
+
+    def _check_duty_and_repeat(self, duty: str, run: int, told: DutyChecked | None) -> None:
+        daemon = self._daemon
+        if not daemon.alive or self._runs.get(duty) != run:
+            return
+        event = (
+            DutyChecked(duty, run, *daemon.machine.duty_check_result(duty, daemon.world.heap.now))
+            if daemon.responsive
+            else told
+        )
+        self._schedule_check(CHECK_MS, duty, run, event)
+        if event is not None and event != told:
+            daemon.take(event)

@@ -22,7 +22,8 @@ class Xapi:
     """
 
     def __init__(self, world: Nodes) -> None:
-        self.world, self.file = world, StateFile()
+        self.world = world
+        self.file = StateFile()
         self.pool = Pool("", ())
         self.cut: set[NodeId] = set()
         self.sick: dict[NodeId, tuple[int, bool]] = {}

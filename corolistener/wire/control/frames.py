@@ -44,7 +44,8 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 MOST = 1 << 20
 """Maximum size in bytes of the JSON in one frame."""
-PORT_MOST, MESSAGE_MOST = 255, 64 * 1024
+PORT_MOST = 255
+MESSAGE_MOST = 64 * 1024
 """The highest port number, and the maximum size of one message in bytes."""
 CLIENT_MOST = 96 * 1024
 """Maximum size in bytes of the JSON in a frame to the client socket. This is enough for the longest port message in base64."""
@@ -54,7 +55,8 @@ membership change."""
 QUEUED = 128
 """Maximum number of unread events for a client. A client that exceeds this limit is disconnected."""
 RUN_DIRECTORY = "/run/corolistener"
-CLIENT, ADMIN = "client", "admin"
+CLIENT = "client"
+ADMIN = "admin"
 """File names of the two sockets, in the run directory."""
 
 PROGRESS = {
@@ -83,7 +85,8 @@ class FrameError(CorolistenerError):
     """
 
     def __init__(self, why: str, number: int | None = None, ends: bool = False) -> None:
-        self.number, self.ends = number, ends
+        self.number = number
+        self.ends = ends
         super().__init__(why)
 
 
@@ -103,7 +106,8 @@ def encode(frame: Mapping[str, Any]) -> bytes:
 def wrap_ok_answer(number: int, ok: bytes) -> tuple[bytes, bytes, bytes]:
     """Wrap the already encoded JSON `ok` in a success frame. Returns three pieces: head, `ok` and tail. Raises FrameError if
     the frame is longer than MOST."""
-    head, tail = b'{"id":%d,"ok":' % number, b"}"
+    head = b'{"id":%d,"ok":' % number
+    tail = b"}"
     size = len(head) + len(ok) + len(tail)
     if size > MOST:
         raise FrameError(f"a frame of {size} bytes; at most {MOST} are allowed")
@@ -114,7 +118,8 @@ class Decoder:
     """Decodes the byte stream of one connection into frames. The bytes may arrive in pieces of any size."""
 
     def __init__(self, most: int = MOST) -> None:
-        self._held, self._most = bytearray(), most
+        self._held = bytearray()
+        self._most = most
 
     @property
     def held(self) -> int:
@@ -158,7 +163,9 @@ _JSON = json.JSONDecoder(parse_int=_parse_json_int)
 
 def parse_request(frame: Frame) -> tuple[int, str, Frame]:
     """Return (id, verb, args) of a request. Raises FrameError for a missing or mistyped field. Accepts unknown verbs."""
-    number, verb, args = frame.get("id"), frame.get("verb"), frame.get("args", {})
+    number = frame.get("id")
+    verb = frame.get("verb")
+    args = frame.get("args", {})
     if type(number) is not int or not 0 <= number < 2**53:
         raise FrameError("a request without a whole number as id")
     if not isinstance(verb, str):

@@ -17,7 +17,8 @@ TYPE_CHECKING = False  # a command reads the answer without importing the whole 
 if TYPE_CHECKING:
     from corolistener.core.questions import Questions
 
-VMS_MOST, DATA_MOST = 5000, MOST - 8192
+VMS_MOST = 5000
+DATA_MOST = MOST - 8192
 CODEC = Codec(Layout, msgspec.msgpack, VM_NAMES)
 
 

@@ -22,7 +22,8 @@ GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 command lines."""
 VMS_MOST = 500
 """Maximum number of VMs in one answer, because the size of a frame is limited."""
-MOVES, MOVES_MOST = 100, 1000
+MOVES = 100
+MOVES_MOST = 1000
 """The default and the highest limit of migrations for one `balance`."""
 REASON_MOST = 500
 """Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""

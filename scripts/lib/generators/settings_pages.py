@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, get_args
 
 from corolistener.logs.pages import escape_roff
-from corolistener.settings import schema, showing
+from corolistener.settings import redaction, schema
 from corolistener.settings.types import LIVE, RESTART, STOP, Trait, key_types_of
 
 TOP = Path(__file__).parents[3]
@@ -80,7 +80,7 @@ def _key(table: str, declared: type[Any], field: Field[Any], text: dict[str, Any
 def _toml(value: object) -> str:
     if isinstance(value, dict):
         return "{ " + ", ".join(f"{name} = {_toml(each)}" for name, each in value.items()) + " }"
-    return showing.format_toml_value(value)
+    return redaction.format_toml_value(value)
 
 
 def _paragraphs(text: str) -> Iterator[list[str]]:

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from corolistener.core.protocol.actions import EndIsolation, Isolate
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.effects.isolation.effect import IsolationEffect
 from lab import guest
 from lab.hypervisor import MONITORS, domain_xml

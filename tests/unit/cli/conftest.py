@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from corolistener.cli import main
-from corolistener.cli.checks import patience
+from corolistener.cli.checks import time_limits
 from unit.daemon.serving import Told, serving
 
 
@@ -27,10 +27,10 @@ Type = Callable[..., Typed]
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extend the timeouts of about a second for local answers, which a loaded machine exceeds. Tests of hangs set their own."""
     monkeypatch.setattr("corolistener.cli.common.listing.PATIENCE_S", 60)
-    monkeypatch.setattr(patience, "IDLE_S", 60)
-    monkeypatch.setattr(patience, "MOST_S", 60)
-    monkeypatch.setattr(patience, "REMOTE_SHARE", 1 / 60)
-    patience.local_timeout_s.cache_clear()
+    monkeypatch.setattr(time_limits, "IDLE_S", 60)
+    monkeypatch.setattr(time_limits, "MOST_S", 60)
+    monkeypatch.setattr(time_limits, "REMOTE_SHARE", 1 / 60)
+    time_limits.local_timeout_s.cache_clear()
     monkeypatch.setattr("corolistener.effects.config.corosync_check.LIMIT_S", 60)
 
 

@@ -11,7 +11,7 @@ from corolistener.cli import verbs
 from corolistener.cli.common import printing, session
 from corolistener.cli.common.colour import RED, colourize
 from corolistener.cli.common.parser import Parser, _complaints
-from corolistener.settings import schema, showing
+from corolistener.settings import redaction, schema
 from corolistener.wire import redact
 
 TOKEN = "HUNTERQ2ABCDEFGHIJKLMNOPQRSTUVWX"
@@ -83,7 +83,7 @@ def test_no_setting_echoes_a_secret():
     for secret in SECRETS:
         for form in ('{} = "{}"', '{} = ["{}"]', '{} = {{ a = "{}" }}'):
             for table in schema.TABLES:
-                text = "\n".join(form.format(key, secret) for key in showing.kinds_by_key() if key.startswith(f"{table}."))
+                text = "\n".join(form.format(key, secret) for key in redaction.kinds_by_key() if key.startswith(f"{table}."))
                 problems = schema.read_shared_alone(text.encode(), "x").problems
                 assert "hunter" not in str(problems).lower()
 

@@ -5,7 +5,7 @@ import pytest
 from corolistener.cli.notify.texts import subject_line
 from corolistener.cli.top import sections
 from corolistener.diagnosis.causes import AMBIGUOUS, CAUSES, NEVER_SHORTENED, Circumstance, group_by_cause
-from corolistener.diagnosis.lasting import Key
+from corolistener.diagnosis.debounce import Key
 from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import LEVELS, RULES
 

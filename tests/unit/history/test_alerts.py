@@ -12,8 +12,8 @@ from searches.sequences.reader import diagnosis_of
 from corolistener.cli.notify import texts
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.daemon.programs.notifications import Notifications
+from corolistener.diagnosis.debounce import Key, Lasting, poll_interval_ms
 from corolistener.diagnosis.digest import with_fallback_text
-from corolistener.diagnosis.lasting import Key, Lasting, poll_interval_ms
 from corolistener.diagnosis.problems import find_problems
 from corolistener.diagnosis.rule import RULES
 from corolistener.history import outbox

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.ring_messages import ANY
 
-from corolistener.core.model.memo import Memo
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.protocol import actions, events
 from corolistener.core.state import State
 from corolistener.errors import ConfigError
@@ -78,7 +78,7 @@ def test_a_state_comes_back_and_lives_on(lived: World) -> None:
 
 
 def _without_field_names(key: Any) -> Any:
-    """Return a memo's key with plain tuples, as a journal stores it. A key is only compared, so it needs no names."""
+    """Return a last seen value with plain tuples, as a journal stores it. A key is only compared, so it needs no names."""
     if isinstance(key, tuple):
         return tuple(map(_without_field_names, key))
     if isinstance(key, list):
@@ -88,8 +88,8 @@ def _without_field_names(key: Any) -> Any:
 
 def _types_within(value: Any) -> Any:
     """Return the types inside a value. Equality alone does not distinguish a list from a tuple inside a field."""
-    if isinstance(value, Memo):
-        return type(value), _types_within(_without_field_names(value.inputs))
+    if isinstance(value, LastSeen):
+        return type(value), _types_within(_without_field_names(value.value))
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return type(value), [(f.name, _types_within(getattr(value, f.name))) for f in dataclasses.fields(value)]
     if isinstance(value, dict):

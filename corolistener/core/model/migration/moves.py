@@ -6,10 +6,12 @@ from corolistener.core.model.later import with_fields
 from corolistener.core.model.rows import MoveId, Placed, Relocation, UserJob
 from corolistener.ids import NodeId
 
-CANCELLED, DIVERGES = "it was cancelled by", "it does not converge"
+CANCELLED = "it was cancelled by"
+DIVERGES = "it does not converge"
 NO_LOCKS = "its disks are not known to lock between hosts, so libvirt could run it twice"
 """Why a user's migration is refused (safety rule 53)."""
-SLOW, HUNG = "slow", "hung"
+SLOW = "slow"
+HUNG = "hung"
 """The values of `Trouble.lag`. A hung migration has been aborted or has failed, but its move does not end."""
 
 

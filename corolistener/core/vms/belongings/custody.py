@@ -27,7 +27,7 @@ from corolistener.core.model.vm_later import Copy
 from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
 from corolistener.core.protocol.events import BelongingsChanged, Outcome, Result
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms.belongings import standing
+from corolistener.core.vms.belongings import copy_status
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.local_state import CopyPace, Custody
 from corolistener.core.vms.scope import VmsScope
@@ -91,7 +91,7 @@ def _track_instance_lifetime(s: VmsScope, custody: Custody, row: Placed, instanc
         custody.pace = CopyPace()
     elif instance.state is not None and instance.vm.matches_uuid(row.vm.uuid):
         current = instance.generation == row.generation
-        if current or not standing.may_files_be_outdated(s, custody, row):
+        if current or not copy_status.may_files_be_outdated(s, custody, row):
             custody.active = custody.used = custody.files = True
 
 
@@ -112,7 +112,7 @@ def _update_copy_health(s: VmsScope, custody: Custody, row: Placed, now: Instant
 
 def _why_copy_not_safe(s: VmsScope, custody: Custody, row: Placed) -> str:
     """Return why the newest copy is not safe yet, or ''."""
-    copy = standing.copy_to_record(s, custody, row)
+    copy = copy_status.copy_to_record(s, custody, row)
     if copy is None:
         return ""
     lacking = [node for node in s.group.present if copy.sha256 in s.group.peers[node].inventory.belongings.lacking]
@@ -131,11 +131,11 @@ def _prepare_next_action(
             return None
         if s.instances.defined.get(row.vm.name) != row.vm.uuid:
             custody.records = False  # libvirt has no records without the VM
-        outdated = standing.may_files_be_outdated(s, custody, row)
+        outdated = copy_status.may_files_be_outdated(s, custody, row)
         return RestoreFiles(
             s.out.new_ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.copy_series_of(row)
         )
-    if not standing.is_vm_in_libvirt(s, custody, row) or _is_starting(row, instance):
+    if not copy_status.is_vm_in_libvirt(s, custody, row) or _is_starting(row, instance):
         return None
     if copy is not None and not custody.records:
         if instance.sending or not _has_tried_to_fetch(s, row, copy):
@@ -149,14 +149,14 @@ def _prepare_save_action(s: VmsScope, custody: Custody, row: Placed, now: Instan
     custody.changed = False
     custody.pace.count_copy(now)
     moving = bool(row.to) and row.live
-    handed_over = moving and bool(standing.migration_copy_checksum(row))
+    handed_over = moving and bool(copy_status.migration_copy_checksum(row))
     return SaveCopy(s.out.new_ticket(Owner.BELONGINGS), row.vm, copy.sha256 if copy else "", moving, handed_over)
 
 
 def _needs_file_restore(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> bool:
     """Return whether the files must be restored. Missing files are restored only for a start: a user may delete the VM."""
     starts = row.on and not row.to and not instance.ended
-    return not custody.files and (starts or standing.may_files_be_outdated(s, custody, row))
+    return not custody.files and (starts or copy_status.may_files_be_outdated(s, custody, row))
 
 
 def _has_tried_to_fetch(s: VmsScope, row: Placed, copy: Copy) -> bool:
@@ -175,7 +175,7 @@ def _is_starting(row: Placed, instance: Instance) -> bool:
 def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bool:
     if not custody.changed or now < custody.pace.next_at or are_elsewhere(row.vm, s.me):
         return False
-    if standing.has_only_leftovers(s, custody, row):
+    if copy_status.has_only_leftovers(s, custody, row):
         return False
     return bool(custody.failure) or custody.newest in (None, copy_of(row.vm))  # else a busy guest would outrun every commit
 

@@ -1,9 +1,6 @@
 """Keeps on this node's disk every copy that the ledger names or that a member offers."""
 
-from typing import NamedTuple
-
 from corolistener.core.model.migration.belongings import CopyOffer, copy_of
-from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import FetchCopy
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -21,26 +18,14 @@ def offers_of_other_members(s: VmsScope) -> list[CopyOffer]:
     return [offer for node in s.group.present if node != s.me for offer in s.group.peers[node].inventory.belongings.offers]
 
 
-class FetchInputs(NamedTuple):
-    """Memo key: while it is unchanged, this node wants the same copies."""
-
-    ledger_version: Version
-    offers: list[CopyOffer]
-
-
 def start_due_fetches(s: VmsScope, now: Instant) -> None:
     """Begin the next fetches. A copy that is on the disk already is only verified."""
     shelf = s.belongings.shelf
     if not s.replica.open:
         return
-    inputs = FetchInputs(
-        ledger_version=s.replica.version,
-        offers=offers_of_other_members(s),
-    )
-    if shelf.listed.update_if_changed(inputs):
-        shelf.wanted = _copies_to_store(s)
-        shelf.stored &= shelf.wanted.keys()
-        shelf.failed = {key: at for key, at in shelf.failed.items() if key in shelf.wanted}
+    shelf.wanted = _copies_to_store(s)
+    shelf.stored &= shelf.wanted.keys()
+    shelf.failed = {key: at for key, at in shelf.failed.items() if key in shelf.wanted}
     missing = shelf.wanted.keys() - shelf.stored - shelf.fetching.keys()
     due = sorted((shelf.failed.get(key, 0), key) for key in missing if now >= shelf.failed.get(key, 0))
     for _, key in due[: PARALLEL - len(shelf.fetching)]:

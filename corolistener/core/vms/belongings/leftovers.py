@@ -22,12 +22,11 @@ def clear_departed_vms(s: VmsScope, now: Instant) -> None:
     """Notice which VMs have left, and clear what is due."""
     ledger = s.replica.ledger
     mine = s.belongings
-    if mine.listed.update_if_changed(s.replica.version):
-        placed = _vms_defined_here(s)
-        mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
-        mine.placed = placed
-        mine.forgotten = {uuid: vm for uuid, vm in (mine.forgotten | mine.abroad).items() if uuid not in ledger.names}
-        mine.abroad = _copied_vms_elsewhere(s)
+    placed = _vms_defined_here(s)
+    mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
+    mine.placed = placed
+    mine.forgotten = {uuid: vm for uuid, vm in (mine.forgotten | mine.abroad).items() if uuid not in ledger.names}
+    mine.abroad = _copied_vms_elsewhere(s)
     if not mine.departed and not mine.forgotten:
         return
     if not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:

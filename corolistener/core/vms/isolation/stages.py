@@ -21,7 +21,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import EndIsolation, Isolate, Until
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.core.protocol.isolated import LEFTOVER, IsolatedVms
+from corolistener.core.protocol.isolation_record import LEFTOVER, IsolatedVms
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms import reconciler

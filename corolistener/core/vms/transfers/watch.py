@@ -20,7 +20,7 @@ from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import departure, emigration, mirrored, user_moves
+from corolistener.core.vms import departure, emigration, mirror_access, user_moves
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -35,7 +35,7 @@ def watch_migrations(s: VmsScope, now: Instant) -> list[Instant]:
     if not s.config.vms.migration.watched or s.mode in (Mode.LEFT, Mode.BROKEN):
         return []
     due: list[Instant] = []
-    for instance in map(s.instances.vms.__getitem__, s.instances.names_to_examine()):
+    for _, instance in sorted(s.instances.vms.items()):
         if instance.transfer is not None or instance.sending:
             row = s.replica.ledger.row_of(instance.vm)
             leaves = row is not None and row.node == s.me and row.to and row.live
@@ -47,12 +47,12 @@ def watch_migrations(s: VmsScope, now: Instant) -> list[Instant]:
 
 def _watch_migration(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> list[Instant]:
     """Watch one migration. `row` is None unless the VM moves live from this node."""
-    before, transfer = instance.transfer, _current_transfer(instance, row, now)
+    before = instance.transfer
+    transfer = _current_transfer(instance, row, now)
     if transfer is None and emigration.why_must_abort(s, instance, now):
         transfer = before or Transfer((instance.generation, NO_NODE), None, Progress(now, now), now)
     if transfer is not before:
         instance.transfer = transfer
-        s.instances.turn += 1
     if transfer is None:
         return []
     if instance.sending and (why := _why_must_abort(s, instance, row, now)):
@@ -80,14 +80,15 @@ def _why_must_abort(s: VmsScope, instance: Instance, row: Placed | None, now: In
         return ""
     if moves.user_job_of(row) and not presence.is_present(s, row.to):
         return f"the daemon of {presence.node_name(s, row.to)} is away"
-    return mirrored.why_target_lost_mirror(s, row)
+    return mirror_access.why_target_lost_mirror(s, row)
 
 
 def _current_transfer(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:
     """Return the record of the migration that is running, or whose move has not ended. A job without a move gets none."""
     if instance.migrating and user_moves.has_job_ended_here(instance, row):
         return None
-    transfer, move = instance.transfer, None if row is None else (row.generation, row.to)
+    transfer = instance.transfer
+    move = None if row is None else (row.generation, row.to)
     attempt = instance.ticket if instance.operation is Operation.MIGRATE else None
     if move is not None and instance.sending and (transfer is None or attempt not in (None, transfer.attempt)):
         return Transfer(move, attempt, Progress(now, now), Instant(now + LOOK_MS))
@@ -96,24 +97,28 @@ def _current_transfer(instance: Instance, row: Placed | None, now: Instant) -> T
 
 def _request_abort(s: VmsScope, instance: Instance, transfer: Transfer, why: str, now: Instant) -> None:
     if not transfer.why:
-        transfer.why, transfer.next_at, transfer.ending_at = why, now, now
+        transfer.why = why
+        transfer.next_at = now
+        transfer.ending_at = now
         s.out.log(NoteCode.VM_MIGRATION_ABORTED, vm=instance.vm.name, to=transfer.move[1], why=why)
 
 
 def _report_slow_or_hung(s: VmsScope, instance: Instance, transfer: Transfer, now: Instant) -> None:
     """Report a slow or hung migration. It stays slow until its move ends, so that it causes few inventories."""
-    to, progress = transfer.move[1], transfer.progress
+    to = transfer.move[1]
+    progress = transfer.progress
     if instance.state is None or transfer.lag == moves.HUNG:
         return
     if transfer.ending_at is not None and now >= transfer.ending_at + HUNG_MS:
         waits = f"the move ends when the hypervisors of {presence.node_name(s, s.me)} and {presence.node_name(s, to)} answer"
-        transfer.lag, transfer.note = moves.HUNG, f"{transfer.why or instance.move.stuck}; {waits}"
+        transfer.lag = moves.HUNG
+        transfer.note = f"{transfer.why or instance.move.stuck}; {waits}"
     elif not transfer.lag and instance.sending and (progress.diverges or progress.is_slow(now)):
         why = "the guest changes its memory as fast as it is sent" if progress.diverges else "the transfer has stood still"
-        transfer.lag, transfer.note = moves.SLOW, f"its migration is slow: {why}"
+        transfer.lag = moves.SLOW
+        transfer.note = f"its migration is slow: {why}"
     else:
         return
-    s.instances.turn += 1
     s.out.log(NoteCode.VM_MIGRATION_SLOW, vm=instance.vm.name, to=to, why=transfer.note)
 
 
@@ -137,7 +142,8 @@ def on_steer_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instan
     for instance in s.instances.vms.values():
         if (transfer := instance.transfer) is None or transfer.ticket != ticket:
             continue
-        transfer.ticket, transfer.next_at = None, Instant(now + LOOK_MS)
+        transfer.ticket = None
+        transfer.next_at = Instant(now + LOOK_MS)
         if outcome.result is Result.LATER:  # the migration waits for others on this node
             transfer.progress.moved_at = now
         if outcome.counters is not None:

@@ -8,7 +8,7 @@ from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.protocol.actions import DisarmWatchdog
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.watchdog import dangers
+from corolistener.core.vms.watchdog import exposure
 from corolistener.core.vms.watchdog_state import Closing
 
 
@@ -30,7 +30,7 @@ def disarm_before_farewell(s: VmsScope) -> bool:
     if s.arming.unwatched or (s.replica.blank and s.instances.any and not s.lease.ever_held):
         _close_device(s)  # no other node relies on it: this node has stood down, or no ledger contains its VMs
         return True
-    if (_cannot_record_announcement(s) or _leaves_vms_behind(s)) and dangers.is_no_vm_running(s) and not s.instances.any:
+    if (_cannot_record_announcement(s) or _leaves_vms_behind(s)) and exposure.is_no_vm_running(s) and not s.instances.any:
         # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
         # watchdog would reset the node during its shutdown.
         _close_device(s)

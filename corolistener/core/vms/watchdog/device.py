@@ -13,7 +13,7 @@ from corolistener.core.protocol.actions import SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.watchdog import retiming
+from corolistener.core.vms.watchdog import timeout_changes
 from corolistener.core.vms.watchdog_state import DeviceState
 
 
@@ -81,7 +81,7 @@ def _is_relied_on(s: VmsScope) -> bool:
     """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
     if s.config.xapi is not None:
         return s.guard.armed  # otherwise the node announces no watchdog
-    if s.isolation.active or retiming.needs_new_timeout(s):
+    if s.isolation.active or timeout_changes.needs_new_timeout(s):
         return True  # only an armed device can be given a timeout
     if s.drill.node == s.me and not s.arming.unwatched:
         return True

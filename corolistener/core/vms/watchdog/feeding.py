@@ -21,7 +21,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms import poison
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.watchdog import dangers, device, needs, retiming
+from corolistener.core.vms.watchdog import device, exposure, needs, timeout_changes
 from corolistener.core.vms.watchdog.needs import Feed, HostFacts, Idle, Starve
 from corolistener.ids import Instant, Ticket
 
@@ -36,13 +36,13 @@ def gather_host_facts(s: VmsScope, now: Instant) -> HostFacts:
         isolation_resets=bool(s.isolation.resets),
         disarmed=s.arming.unwatched,
         xapi_fences=s.guard.must_starve_watchdog(leased),
-        founding=dangers.is_founding_node(s),
-        service_overruns=dangers.may_service_outrun_lease(s, now),
+        founding=exposure.is_founding_node(s),
+        service_overruns=exposure.may_service_outrun_lease(s, now),
         poison_overdue=poison.is_promise_overdue(s, now),
         leased=leased,
         holds=s.hold.is_valid_at(now),
-        guards_vms=dangers.may_lose_vms_by_timeout(s),
-        harmless=dangers.are_vms_harmless(s, now),
+        guards_vms=exposure.may_lose_vms_by_timeout(s),
+        harmless=exposure.are_vms_harmless(s, now),
     )
 
 
@@ -50,7 +50,7 @@ def _leased_until(s: VmsScope, now: Instant) -> Until | None:
     if s.lease.ends is None or not admission.may_run_vms(s, now):
         return None
     admitted = not s.instances.unadmitted or s.standing.volunteered
-    if s.guard.bound or admitted or dangers.are_all_suspended_or_exempt(s, now):
+    if s.guard.bound or admitted or exposure.are_all_suspended_or_exempt(s, now):
         return Until(s.group.ring, s.lease.ends)
     return None
 
@@ -60,7 +60,7 @@ def feed_or_starve(s: VmsScope, now: Instant) -> None:
     dog = s.watchdog
     if len(s.group.ring_nodes) > 1:
         dog.private = False
-    retiming.announce_coming_timeout(s)
+    timeout_changes.announce_coming_timeout(s)
     if not dog.timeout_ms or now < dog.feed_at or dog.feeding is not None:
         return
     need = needs.watchdog_need(gather_host_facts(s, now))
@@ -69,8 +69,8 @@ def feed_or_starve(s: VmsScope, now: Instant) -> None:
     dog.feed_at = Instant(now + s.config.timing.feed_interval_ms(dog.timeout_ms))
     until = _leased_until(s, now)
     if isinstance(need, Feed):
-        _send_feed(s, until, retiming.timeout_to_set_ms(s, leased=until is not None))
-    elif short_ms := retiming.early_reset_timeout_ms(s, now):
+        _send_feed(s, until, timeout_changes.timeout_to_set_ms(s, leased=until is not None))
+    elif short_ms := timeout_changes.early_reset_timeout_ms(s, now):
         _send_feed(s, until, short_ms)
     else:
         _record_starving(s, now)
@@ -101,7 +101,7 @@ def on_action_finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Insta
         return outcome.result is Result.DONE
     dog.feeding = None
     if told := dict(outcome.facts):
-        retiming.on_timeout_set(s, int(told["timeout_ms"]), int(told["asked_ms"]))
+        timeout_changes.on_timeout_set(s, int(told["timeout_ms"]), int(told["asked_ms"]))
     return True
 
 

@@ -27,6 +27,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome, Result
 from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm.baseline_updates import Copied, copied_paths
 from corolistener.effects.vm.belongings import local_files
 from corolistener.effects.vm.belongings.kinds import Kind, Place
 from corolistener.effects.vm.connections import Domain, Fault, Lines, wrap_errors_as_fault
@@ -36,7 +37,6 @@ from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.inflight import VmAction
 from corolistener.effects.vm.inspection import Inspection, copied_places, find_domain, read_xml_texts
 from corolistener.effects.vm.operations import DONE, undefine_keeping_state
-from corolistener.effects.vm.recorded import Copied, copied_paths
 from corolistener.effects.vm.starting import Text, read_canonical_definition
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError

@@ -2,16 +2,19 @@
 
 import contextlib
 import os
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
+from graphlib import TopologicalSorter
 from pathlib import Path
+from xml.etree import ElementTree
+
+import libvirt
 
 from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
 from corolistener.effects.vm.belongings import archive, local_files
 from corolistener.effects.vm.belongings.archive import Contents, Files
-from corolistener.effects.vm.belongings.kinds import Kind, Place
+from corolistener.effects.vm.belongings.kinds import RECORD, Kind, Place
 from corolistener.effects.vm.connections import Domain
-from corolistener.effects.vm.copies import records
 from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.errors import EffectError
 
@@ -66,8 +69,8 @@ class VmFiles:
         for kind, present in self._read_local_records().items():
             wanted = self._files_in_copy(action.sha256, kind)
             if action.outdated:
-                records.delete(domain, kind, present, present.keys() & self._files_in_own_copy(kind).keys())
-            records.define(domain, kind, wanted, local_files.read_intact_files(kind, self.places[kind]))
+                delete(domain, kind, present, present.keys() & self._files_in_own_copy(kind).keys())
+            define(domain, kind, wanted, local_files.read_intact_files(kind, self.places[kind]))
 
     def hand_over_records(self, sha256: str, domain: Domain) -> None:
         """Delete the records before a live migration, provided that the copy has them all."""
@@ -76,7 +79,7 @@ class VmFiles:
             if present.keys() - self._files_in_copy(sha256, kind).keys():
                 raise EffectError("MigrateVm", f"a new {kind.name} is not copied to the other nodes yet; try again")
         for kind, present in found.items():
-            records.delete(domain, kind, present, present)
+            delete(domain, kind, present, present)
 
     def remove_belongings(self, domain: Domain | None) -> None:
         """Remove the belongings of a VM that has left."""
@@ -84,7 +87,7 @@ class VmFiles:
         self._back_up_uncopied_files({kind: local_files.read_intact_files(kind, place) for kind, place in self.places.items()})
         if domain is not None:
             for kind, present in self._read_local_records().items():
-                records.delete(domain, kind, present, present)
+                delete(domain, kind, present, present)
         for place in self.places.values():
             local_files.discard_if_default_place(place)
 
@@ -118,3 +121,37 @@ class VmFiles:
         unknown = {kind.name: files for kind, files in found.items() if files and files != self._files_in_own_copy(kind)}
         if unknown:
             self.aside(self.store.store_as_backup(self.uuid, archive.pack(unknown)))
+
+
+# -- Defines and deletes libvirt's records of snapshots and checkpoints. The images are never touched. All functions block.
+
+
+def _libvirt_flag(kind: Kind, name: str) -> int:
+    return int(getattr(libvirt, f"VIR_DOMAIN_{kind.name.upper()}_{name}"))
+
+
+def _sort_parents_first(records: Files) -> list[str]:
+    parents = {name: [ElementTree.fromstring(text).findtext("parent/name", "") + RECORD] for name, text in records.items()}
+    return [name for name in TopologicalSorter(parents).static_order() if name in records]
+
+
+def _is_current(text: bytes) -> bool:
+    return ElementTree.fromstring(text).findtext("active") == "1"
+
+
+def define(domain: Domain, kind: Kind, wanted: Files, present: Files) -> None:
+    """Define the `wanted` records. A snapshot that a user has made here meanwhile stays the current one."""
+    overtaken = any(_is_current(text) for name, text in present.items() if name not in wanted)
+    for name in _sort_parents_first(wanted):
+        flags = _libvirt_flag(kind, "CREATE_REDEFINE")
+        if _is_current(wanted[name]) and not overtaken:
+            flags |= _libvirt_flag(kind, "CREATE_CURRENT")
+        if present.get(name) != wanted[name]:
+            getattr(domain, f"{kind.name}CreateXML")(wanted[name].decode(), flags)
+
+
+def delete(domain: Domain, kind: Kind, present: Files, names: Iterable[str]) -> None:
+    """Delete these of the `present` records. Children go first, because libvirt would give them another parent."""
+    for name in reversed(_sort_parents_first({name: present[name] for name in names})):
+        record = getattr(domain, f"{kind.name}LookupByName")(name.removesuffix(RECORD))
+        record.delete(_libvirt_flag(kind, "DELETE_METADATA_ONLY"))

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container
 from pathlib import Path
 from urllib.parse import quote
 
-from corolistener.effects import forgetting
+from corolistener.effects import retention
 from corolistener.host import files
 from corolistener.wire.pull import COPY_MOST
 
@@ -109,9 +109,9 @@ class CopyStore:
         """Remove the copies of the VMs that have not been among `uuids` for a week."""
         for folder in self._directory.glob("*"):
             if folder.name in uuids:
-                forgetting.mark_in_use(folder)
+                retention.mark_in_use(folder)
             else:
-                forgetting.mark_unused_or_remove(folder)
+                retention.mark_unused_or_remove(folder)
 
     def _write_and_prune(self, uuid: str, path: Path, copy: bytes) -> None:
         with self._writing:

@@ -35,7 +35,8 @@ class Examiner:
     def start_examination(self, arguments: Sequence[object], subject: str = probe.DEVICES) -> Request:
         """Begin an examination. If the process cannot take it now, the request is done, without findings."""
         loop = asyncio.get_running_loop()
-        request, number = Request(loop.time()), next(self._numbers)
+        request = Request(loop.time())
+        number = next(self._numbers)
         with contextlib.suppress(OSError):
             if (connection := self._ensure_probe_process()) is not None:
                 connection.send(json.dumps([number, arguments, subject]).encode())
@@ -60,7 +61,8 @@ class Examiner:
             self.close()
             return
         request = self._requests[number]
-        request.findings, request.at = findings, asyncio.get_running_loop().time()
+        request.findings = findings
+        request.at = asyncio.get_running_loop().time()
         if last:
             self._requests.pop(number).done.set()
 

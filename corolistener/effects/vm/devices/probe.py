@@ -29,19 +29,24 @@ if __name__ == "__main__":
 from corolistener.effects.vm.devices import owners
 from corolistener.host import kernel
 
-BLOCK, CACHED = 4096, 2 << 20
+BLOCK = 4096
+CACHED = 2 << 20
 OFFSETS = (0, 128 << 10)
 """An open file is dead only if the reads at all these offsets fail. One failure may be a bad sector."""
 DEAD = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ECONNABORTED, errno.ESHUTDOWN, errno.ENXIO, errno.ENODEV)
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
-AT_FDCWD, DONT_SYNC, TYPE_AND_INODE = -100, 0x4000, 0x101
+AT_FDCWD = -100
+DONT_SYNC = 0x4000
+TYPE_AND_INODE = 0x101
 STATX = struct.Struct("=28xH2xQ88xQQ112x")
 """struct statx: the mode, the inode, the number of a device node, and the number of the file system."""
 DRBD = "/dev/drbd"
 DEVICES = "devices"
 OWNERS = "owners"
-ESTABLISHED, CONNECTING, RESENT_MOST = "01", "02", 3
+ESTABLISHED = "01"
+CONNECTING = "02"
+RESENT_MOST = 3
 
 Findings = dict[str, tuple[str, str]]
 
@@ -141,7 +146,11 @@ class Examination:
     def __init__(
         self, pid: int, paths: dict[str, str], guessed: list[str], servers: dict[str, list[list[int]]], thorough: bool
     ) -> None:
-        self._pid, self._paths, self._guessed, self._servers, self._thorough = pid, paths, guessed, servers, thorough
+        self._pid = pid
+        self._paths = paths
+        self._guessed = guessed
+        self._servers = servers
+        self._thorough = thorough
         self._links: dict[int, str] = {}
 
     def examine_process(self, unless_answered: Callable[[Findings], None]) -> Findings:

@@ -28,15 +28,18 @@ from corolistener.host.storage_probe import is_device_path
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
 
-EVERY_S, ROUTINE_S = 3.0, 15.0
+EVERY_S = 3.0
+ROUTINE_S = 15.0
 """The interval of the rounds, and of the examinations of an instance that gives no cause for one."""
-ANSWER_S, HANG_S = 1.0, 8.0
+ANSWER_S = 1.0
+HANG_S = 8.0
 """How long a round waits for the examinations, and after what time an open file counts as hanging."""
 QUIET_S = 30.0
 """Failed requests are shown for at least this time after the last."""
 PENDING_MOST = 4
 """The number of examinations of one instance that may hang. A new one is needed if the path leads elsewhere by now."""
-REATTACHED_MOST, REATTACHED_S = 5, 600.0
+REATTACHED_MOST = 5
+REATTACHED_S = 600.0
 """If an instance's ports leave their bridges more often within this time, another program wants that."""
 SHOWN_MOST = 64
 REFUSED = "I/O error: requests of the guest fail"
@@ -106,7 +109,10 @@ class DeviceWatch:
     def __init__(
         self, host: Callable[[], Host], observe: Callable[[Event], None], told: Tell, reread: Callable[[VmName], None]
     ) -> None:
-        self._host, self._observe, self._told, self._reread = host, observe, told, reread
+        self._host = host
+        self._observe = observe
+        self._told = told
+        self._reread = reread
         self._watched: dict[VmName, Watched] = {}
         self._tested = StoragesChanged()
         self._failed: tuple[StorageFailure, ...] = ()
@@ -191,7 +197,8 @@ class DeviceWatch:
             watched = self._watched.setdefault(name, Watched(each.id))
             if watched.id == each.id:
                 if watched.xml != each.parsed.live_xml:
-                    watched.xml, watched.attached = each.parsed.live_xml, parse_attached_devices(each.parsed.live_xml)
+                    watched.attached = parse_attached_devices(each.parsed.live_xml)
+                    watched.xml = each.parsed.live_xml
                 watched.storages = each.observed.vm.storages
                 steady[name] = watched
         return steady
@@ -202,7 +209,8 @@ class DeviceWatch:
 
     async def _examine_disks_if_due(self, examiner: Examiner, host: Host, name: VmName, watched: Watched) -> None:
         if self._has_failed_storage(watched):
-            watched.thorough, watched.disks = True, ({}, {})
+            watched.thorough = True
+            watched.disks = ({}, {})
             return
         watched.collect_finished_results()
         # If an earlier read still waits, another would wait too.
@@ -214,17 +222,16 @@ class DeviceWatch:
             [watched.pid, *_examination_arguments(host.rules, watched.attached.drives), thorough]
         )
         watched.requests.append(request)
-        watched.asked_at, watched.thorough = _loop_time_s(), watched.thorough and not thorough
+        watched.asked_at = _loop_time_s()
+        watched.thorough = watched.thorough and not thorough
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ANSWER_S):
                 await request.done.wait()
         watched.collect_finished_results()
 
     async def _check_and_reattach_ports(self, name: VmName, watched: Watched) -> None:
-        before, found = (
-            watched.ports[1],
-            {port.name: why for port in watched.attached.ports if (why := ports.why_cut_off(port))},
-        )
+        before = watched.ports[1]
+        found = {port.name: why for port in watched.attached.ports if (why := ports.why_cut_off(port))}
         watched.reattached = [at for at in watched.reattached if _loop_time_s() < at + REATTACHED_S]
         loose = [port for port in watched.attached.ports if port.name in found.keys() & before.keys()]
         mended = False
@@ -258,7 +265,8 @@ class DeviceWatch:
         return tuple(sorted(found, key=lambda each: not each.lies_on)[:SHOWN_MOST])
 
     def _device_failures_of_vm(self, rules: Rules, name: VmName, watched: Watched) -> Iterator[StorageFailure]:
-        explained, findings = self._has_failed_storage(watched), Findings()
+        explained = self._has_failed_storage(watched)
+        findings = Findings()
         if not explained:
             refusing = (each.disk.target for each in watched.attached.drives if each.alias in watched.errors)
             findings |= dict.fromkeys(refusing, (Verdict.DOUBTFUL, REFUSED))

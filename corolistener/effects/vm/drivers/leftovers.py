@@ -13,13 +13,15 @@ from pathlib import Path
 from corolistener.host import kernel
 
 PROC = Path("/proc")
-TERM_MS, KILL_MS = 5000, 5000
+TERM_MS = 5000
+KILL_MS = 5000
 """Timeouts in ms: for QEMU to close its disk images after SIGTERM, and for the process to disappear after SIGKILL."""
 
 
 def qemu_pids_by_uuid() -> dict[str, int]:
     """Map each VM's UUID to its QEMU pid. Processes in other PID namespaces belong to another libvirt and are skipped."""
-    here, found = os.readlink(PROC / "self/ns/pid"), {}
+    here = os.readlink(PROC / "self/ns/pid")
+    found = {}
     for process in PROC.glob("[0-9]*"):
         try:
             uuid = _read_vm_uuid(int(process.name))

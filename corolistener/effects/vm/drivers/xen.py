@@ -34,7 +34,8 @@ from corolistener.effects.vm.stop_causes import Restarts
 from corolistener.host.hypervisor.baseline import Folders
 from corolistener.ids import VmName
 
-XL_S, READS_MOST = 14.0, 5
+XL_S = 14.0
+READS_MOST = 5
 ROW = re.compile(r" ([0-9]+) +[0-9]+ +[0-9]+ +[r-][b-]([p-])([s-])(\S)([d-]) +[0-9.]+ +([0-9a-f-]{36})\s")
 """A line of `xl list -v` after the name: id, memory, CPUs, the six letters of the state, time, UUID."""
 ABANDONED = "sw"
@@ -103,7 +104,8 @@ def _read_consistent_views(domain: Domain) -> tuple[Memory, Guest | None]:
     """Return what libvirt and Xen say about the same moment."""
     before = _read_libvirt_view(domain)
     for _ in range(READS_MOST):
-        guest, after = _find_xen_guest(domain), _read_libvirt_view(domain)
+        guest = _find_xen_guest(domain)
+        after = _read_libvirt_view(domain)
         if before == after:
             return after, guest
         before = after

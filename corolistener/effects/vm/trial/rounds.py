@@ -6,19 +6,31 @@ only other trials.
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
+from pathlib import PurePath
 from time import monotonic
+from xml.etree import ElementTree
 from xml.etree.ElementTree import ParseError
+
+import libvirt
 
 from corolistener.core.model import needs
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.vm import Refused, Vm
-from corolistener.effects.vm.connections import Fault, Lines, wrap_errors_as_fault
+from corolistener.effects.vm.connections import (
+    Connection,
+    Fault,
+    Lines,
+    libvirt_error_code,
+    libvirt_error_message,
+    wrap_errors_as_fault,
+)
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.starting import Text
-from corolistener.effects.vm.trial import asking, packages
+from corolistener.effects.vm.trial import packages
+from corolistener.effects.vm.trial.sanitizer import strip_for_trial
 from corolistener.errors import EffectError
 from corolistener.host.threads import run_in_thread
 from corolistener.ids import VmName
@@ -146,7 +158,7 @@ class Trials:
         text = self._text(name, definition)
         shares = [self._hypervisor.pools.get(each, each) for each in self._storages]
         with lines.borrow_connection() as connection:
-            return asking.why_start_would_fail(connection, text, shares, self._memo)
+            return why_start_would_fail(connection, text, shares, self._memo)
 
     def _publish_results(self) -> None:
         before = (self.refused, self.tried)
@@ -155,3 +167,25 @@ class Trials:
             self.tried = self._wanted
         if (self.refused, self.tried) != before:
             self._changed()
+
+
+# -- One trial start.
+
+
+NO_TRIAL = (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_ACCESS_DENIED, libvirt.VIR_ERR_OPERATION_DENIED)
+"""With these errors, libvirt refuses the question and not the definition."""
+
+
+def why_start_would_fail(connection: Connection, text: bytes, shares: Iterable[str], memo: dict[packages.Command, str]) -> str:
+    """Return why this node would not start the definition, or ''. Blocks. Raises libvirtError if the connection ends."""
+    top = ElementTree.fromstring(text)
+    emulator = PurePath(top.findtext("devices/emulator", ""))
+    if any(emulator.is_relative_to(share) for share in shares if share):
+        return ""  # libvirt examines an emulator under a lock that every start needs, and the share may hang
+    try:
+        native = connection.domainXMLToNative("qemu-argv", strip_for_trial(text))
+    except libvirt.libvirtError as error:
+        if not connection.isAlive():
+            raise
+        return "" if libvirt_error_code(error) in NO_TRIAL else libvirt_error_message(error)
+    return packages.find_missing_part(top, native, memo)

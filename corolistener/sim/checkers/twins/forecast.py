@@ -23,7 +23,9 @@ from corolistener.sim.machine.instances import original_name_of
 from corolistener.sim.world import serving
 from corolistener.sim.world.world import World
 
-LOOK_MS, QUIET_MS, WAIT_MS = 500, 21_000, 120_000
+LOOK_MS = 500
+QUIET_MS = 21_000
+WAIT_MS = 120_000
 """The cluster is quiet if nothing has moved for QUIET_MS, which is longer than the boot of a fenced machine."""
 KEPT_MS = 300_000
 """The time for the failover. sim/checkers/progress has the exact deadlines."""
@@ -55,13 +57,15 @@ def check_tolerated_loss(world: World, seed: int) -> bool:
 
 
 def _wait_until_quiet(world: World) -> bool:
-    before, since = None, world.heap.now
+    before = None
+    since = world.heap.now
     for _ in range(WAIT_MS // LOOK_MS):
         states = [daemon.pump.core.state for daemon in world.daemons.values()]
         runs = len(world.vm_world.executions.past) if world.vm_world is not None else 0
         seen = len(world.struck), runs, [(s.group.epoch, s.replica.version, s.role.phase, s.mode) for s in states]
         if seen != before or any(s.replica.ledger.moving for s in states):
-            before, since = seen, world.heap.now
+            before = seen
+            since = world.heap.now
         elif world.heap.now >= since + QUIET_MS:
             return True
         world.pass_time(LOOK_MS)
@@ -76,7 +80,8 @@ def _cores_that_can_plan(world: World) -> list[Core]:
 
 def _draw_candidate_losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
     """Yield losses to ask about: sometimes two members, often the master, and then every member."""
-    members, master = core.state.group.present, core.state.elected.master
+    members = core.state.group.present
+    master = core.state.elected.master
     if len(members) > 2 and dice.random() < 0.25:
         yield frozenset(dice.sample(members, 2))
     if master is not None and dice.random() < 0.4:
@@ -86,9 +91,11 @@ def _draw_candidate_losses(core: Core, dice: Random) -> Iterator[frozenset[NodeI
 
 def _promised_placements(core: Core, lost: frozenset[NodeId]) -> Promised | None:
     """Return what the three answers promise together; None if none of them says that the loss is tolerated."""
-    rows, promised = core.version_and_placements()[1], None
+    rows = core.version_and_placements()[1]
+    promised = None
     layout, bearable, _ = core.layout_snapshot()
-    pinned, count = layout.pinned_vms(), len(lost)
+    pinned = layout.pinned_vms()
+    count = len(lost)
     fits = (
         losses.count_survivable_losses(layout, pinned, count, WORK) == count
         or losses.search_worst_case(layout, pinned, count, WORK).fits

@@ -1,14 +1,10 @@
 """Checks that the passes which a core skips (core/pass_gate) would have had nothing to do.
 
-The pass runs on a copy of the core's state, with empty caches. It may find work only while the ledger waits for a write in
-flight, whose end causes a pass. A story asks for this check with `nodes 3 repeats=200`.
+The pass runs on a copy of the core's state. A story asks for this check with `nodes 3 repeats=200`.
 """
-
-from dataclasses import fields, is_dataclass
 
 from corolistener.core import pass_gate
 from corolistener.core.machine import Core
-from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, SetDeadline, SetPermit
 from corolistener.core.protocol.events import TimePassed
 from corolistener.core.protocol.messages import Heartbeat
@@ -29,8 +25,9 @@ class PassChecker(Rule):
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         every = self.world.options.repeats
         for node, s in able.items() if every else ():
-            before, self.seen[node] = self.seen.get(node), self.world.daemons[node].pump.steps
-            if before == self.seen[node] or _has_write_in_flight(s) or not pass_gate.may_skip_pass(s, s.pace.last_step):
+            before = self.seen.get(node)
+            self.seen[node] = self.world.daemons[node].pump.steps
+            if before == self.seen[node] or not pass_gate.may_skip_pass(s, s.pace.last_step):
                 continue
             self.skipped += 1
             if self.skipped % every == 0 and (work := _actions_of_repeated_pass(s)):
@@ -38,26 +35,12 @@ class PassChecker(Rule):
         return None
 
 
-def _has_write_in_flight(s: State) -> bool:
-    """Return whether the next write of the ledger could only queue behind a write in flight, whose end causes a pass."""
-    return bool(s.replica.unshelved or (s.replica.texts_first and s.definitions.writing))
-
-
 def _actions_of_repeated_pass(s: State) -> list[Action]:
     core = Core(s.config)
     core.state = copy_state(s)
-    _clear_memos(core.state)
+    core.state.pace.allowed_at = s.pace.last_step
     core.state.pace.last_pass_was_idle = False
     return [each for each in core.step(TimePassed(), s.pace.last_step) if not _is_periodic(each)]
-
-
-def _clear_memos(value: object) -> None:
-    """Clear the memos in a state. A memo whose key lacks an input would hide the same work from the repeated pass."""
-    if type(value) is Memo:
-        value.clear()
-    elif is_dataclass(value):
-        for each in fields(value):
-            _clear_memos(getattr(value, each.name))
 
 
 def _is_periodic(action: Action) -> bool:

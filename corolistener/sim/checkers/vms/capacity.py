@@ -41,7 +41,8 @@ def _is_lost_vm(row: Placed, members: Collection[NodeId]) -> bool:
 
 def _affinity_unit(row: Placed, lost: list[Placed]) -> list[Vm]:
     """Return the VM and all lost VMs that must run on the same node as this VM, directly or because of a third VM."""
-    unit, rest = [row.vm], [each.vm for each in lost if each.vm.name != row.vm.name]
+    unit = [row.vm]
+    rest = [each.vm for each in lost if each.vm.name != row.vm.name]
     for vm in unit:  # the list grows during the loop
         near = [each for each in rest if each.together & vm.together]
         unit += near

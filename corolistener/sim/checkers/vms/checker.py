@@ -8,8 +8,8 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import waiver
+from corolistener.core.model.last_seen import LastSeen
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, is_same_term
 from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, ResumeVm, StartVm, StopVm, TicketedAction, Until
@@ -35,7 +35,8 @@ BY_HAND_MS = 5000
 NEWS_MS = 1000
 """The maximum time in ms from a hypervisor event to the daemon's reaction."""
 SLACK_MS = 100
-FEW, SELDOM = 12, 16
+FEW = 12
+SELDOM = 16
 """In clusters with more than FEW nodes, the checker fully compares the ledgers only every SELDOM versions, to save time."""
 
 
@@ -67,7 +68,8 @@ class VmChecker(VmRule):
         self.vague: dict[tuple[VmName, NodeId], int] = {}
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
-        self.looked, self.exemptions = Memo(), Exemptions()
+        self.looked = LastSeen()
+        self.exemptions = Exemptions()
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.waived_at: dict[NodeId, int] = {}
@@ -137,8 +139,10 @@ class VmChecker(VmRule):
 
     def _stoppable_since(self, each: Interval) -> int:
         """Return the time since which the node's daemon has been able to stop this instance, or now if it is still unable."""
-        node, now = each.node, self.world.heap.now
-        daemon, hypervisor = self.world.daemons.get(node), self.vm_world.nodes[node].hypervisor
+        node = each.node
+        now = self.world.heap.now
+        daemon = self.world.daemons.get(node)
+        hypervisor = self.vm_world.nodes[node].hypervisor
         if daemon is None or not daemon.responsive or hypervisor.listener is None or hypervisor.frozen:
             return now
         if any(fault_name_of(job.action) in ("vm-suspend", "vm-stop") for job in hypervisor.jobs.get(each.vm, ())):
@@ -187,7 +191,9 @@ class VmChecker(VmRule):
 
     def _check_stopped_in_time(self, each: Interval) -> None:
         """Check that the daemon or the watchdog stops a managed VM in time if the VM's node has no lease."""
-        node, now, timing = each.node, self.world.heap.now, self.world.options.timing
+        node = each.node
+        now = self.world.heap.now
+        timing = self.world.options.timing
         watchdog = self.vm_world.nodes[node].watchdog
         managed_since = self.unmanaged_at.get((node, each.vm), 0)
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
@@ -221,7 +227,8 @@ class VmChecker(VmRule):
         - The VM has never been in a ledger. For a VM started by hand, only the current ledger of its node is checked.
         - The node has never reported the VM, or the daemon on its node has never held a lease.
         """
-        instance, daemon = identity.instance_of(self.vm_world, each.node, each.vm), self.world.daemons.get(each.node)
+        instance = identity.instance_of(self.vm_world, each.node, each.vm)
+        daemon = self.world.daemons.get(each.node)
         if instance is None or instance.generation:
             return False
         mine = daemon.pump.core.state.replica.ledger if daemon is not None else self.world.machines[each.node].memory.ledger
@@ -302,7 +309,8 @@ class VmChecker(VmRule):
     def check_vm_created(self, node: NodeId, action: StartVm) -> None:
         """Check that the daemon creates each instance in the suspended state. This lets the daemon check its lease again before
         the VM runs. Instances that were started by hand have no generation label and are ignored."""
-        name, instance = action.vm.name, self.vm_world.nodes[node].hypervisor.instances.get(action.vm.name)
+        name = action.vm.name
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(action.vm.name)
         runs = self.vm_world.executions.now.get(original_name_of(action.vm), {}).get(node)
         ours = instance is not None and instance.generation == action.generation
         if ours and runs is not None and runs.since == self.world.heap.now:
@@ -324,7 +332,8 @@ class VmChecker(VmRule):
         """Check that a node starts a VM only if the VM is placed on that node, and the placement is on the disks of a majority.
         Exception: the node may resume an instance that its user made unmanaged, or whose name belongs to another VM."""
         s = self.world.daemons[node].pump.core.state
-        instance, ledger = self.vm_world.nodes[node].hypervisor.instances.get(name), s.replica.ledger
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        ledger = s.replica.ledger
         row = ledger.row_of(instance.vm) if instance is not None else ledger.placements.get(name)
         unmanaged = name in self.vm_world.users.let_go or (node, name) in self.vm_world.users.hidden
         strange = unmanaged or name in ledger.placements  # unmanaged, or a name conflict
@@ -400,7 +409,8 @@ class VmChecker(VmRule):
     def _check_vm_may_leave_node(self, before: Placed, row: Placed, node: NodeId, after: Ledger) -> None:
         """Check that a VM is not reassigned while it runs on its old node, or while that node is declared off but still has a
         valid lease."""
-        name, lag_ms = row.vm.name, self.vm_world.nodes[node].hypervisor.lag_ms
+        name = row.vm.name
+        lag_ms = self.vm_world.nodes[node].hypervisor.lag_ms
         runs = self.vm_world.executions.now.get(original_name_of(before.vm), {}).get(node)
         proof = accounts.current_proof(after, node)
         machine = self.world.machines[node]
@@ -434,7 +444,8 @@ class VmChecker(VmRule):
     # -- the ledger
 
     def _record_and_check_new_term(self, node: NodeId, message: Term) -> None:
-        base, group = message.base, self.world.daemons[node].pump.core.state.group
+        base = message.base
+        group = self.world.daemons[node].pump.core.state.group
         if message.proven and group.ring in self.orders:
             self.opening[message.opener] = base, self.orders.pop(group.ring)  # the core chooses its version
             return
@@ -533,7 +544,8 @@ def _describe_differences(mine: Rows, other: Rows) -> str:
     """Return a short description of the differences between two ledgers."""
     parts = []
     for name in ("placed", "known", "proven", "panic"):
-        one, two = getattr(mine, name), getattr(other, name)
+        one = getattr(mine, name)
+        two = getattr(other, name)
         if one != two:
             parts.append(f"{name}: {one} / {two}")
     return "; ".join(parts)

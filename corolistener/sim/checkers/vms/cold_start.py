@@ -28,9 +28,11 @@ class StartChecker(VmRule):
 
     def check_cluster(self, able: dict[NodeId, State]) -> str | None:
         """Record newly seen nodes and the time of the first lease. The call is cheap once all nodes have been seen."""
-        machines, daemons = self.world.machines, self.world.daemons
+        machines = self.world.machines
+        daemons = self.world.daemons
         if not any(machine.powered for machine in machines.values()):
-            self.seen, self.begun = set(), None
+            self.seen = set()
+            self.begun = None
             return None
         if len(self.seen) == len(machines) and self.begun is not None:
             return None
@@ -46,7 +48,8 @@ class StartChecker(VmRule):
 
     def _check_fence_not_too_early(self, by: NodeId, node: NodeId) -> str | None:
         """Return a violation if it is too early for the node `by` to fence `node`; otherwise None."""
-        machine, grace_ms = self.world.machines[node], self.world.options.timing.start_grace_ms
+        machine = self.world.machines[node]
+        grace_ms = self.world.options.timing.start_grace_ms
         if node in self.vm_world.to_fence:
             return None  # no grace period applies to a fence that an operator requested
         if not machine.powered or not machine.booting or node in self.seen:

@@ -75,10 +75,12 @@ class DisarmChecker(VmRule):
 
     def _has_condition_lasted(self, node: NodeId, what: str) -> bool:
         """Return whether the disk has shown this for a while, and the daemon has not heard of the end of the order since."""
-        daemon, now = self.world.daemons.get(node), self.world.heap.now
+        daemon = self.world.daemons.get(node)
+        now = self.world.heap.now
         if daemon is None or now <= self.since.get((node, what), now) + LATE_MS:
             return False
-        s, stored = daemon.pump.core.state, self.world.machines[node].memory.ledger.panic
+        s = daemon.pump.core.state
+        stored = self.world.machines[node].memory.ledger.panic
         # an action can follow a write before `check_cluster` sees that write
         ordered = arming.disarm_order_of(stored) is not None
         return ordered and s.mode is not Mode.BROKEN and s.replica.ledger.panic == stored

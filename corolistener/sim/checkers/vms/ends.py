@@ -22,7 +22,8 @@ def check_no_start_after_user_stop(world: World, vm_world: VmWorld, node: NodeId
         return None  # the recorded shutdown concerns an earlier VM with the same name
     if down.daemon is not world.daemons.get(node) or action.generation != down.generation:
         return None
-    heard_by, hypervisor = down.at + CAUSE_MS[2] + NEWS_MS[2], vm_world.nodes[node].hypervisor
+    heard_by = down.at + CAUSE_MS[2] + NEWS_MS[2]
+    hypervisor = vm_world.nodes[node].hypervisor
     if down.at < hypervisor.life_at <= heard_by + hypervisor.lag_ms:
         return None
     return f"StartVm({name}) on node {node}, although the user shut the VM down there {world.heap.now - down.at} ms ago"

@@ -73,7 +73,8 @@ class HarmChecker(VmRule):
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
-        self.sides, self.next_at = Sides(self.world), 0
+        self.sides = Sides(self.world)
+        self.next_at = 0
         self.rings: list[Ring] = []
         self.daemon_count = 0
         self.replaceable: dict[NodeId, int] = {}
@@ -102,7 +103,8 @@ class HarmChecker(VmRule):
         return None
 
     def _update_records(self) -> None:
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         self.next_at = now + LOOK_MS
         self.sides.update_records()
         self.daemons |= world.daemons
@@ -157,7 +159,8 @@ class HarmChecker(VmRule):
         return bool(hypervisor.writing or hypervisor.awaited_mirrors) or STORAGE not in hypervisor.storages
 
     def _can_write_heartbeat(self, node: NodeId) -> bool:
-        lane, daemon = self.world.shared_disk, self.world.daemons.get(node)
+        lane = self.world.shared_disk
+        daemon = self.world.daemons.get(node)
         return lane is not None and lane.paths[node] == Path() and daemon is not None and daemon.responsive
 
     def _has_move_ended(self, name: VmName) -> bool:
@@ -184,7 +187,8 @@ class HarmChecker(VmRule):
         return needs_only_it and OTHER_STORAGE in nodes[heir].hypervisor.storages
 
     def _has_hypervisor_or_core_fault(self, machine: Machine) -> bool:
-        hypervisor, daemon = self.vm_world.nodes[machine.id].hypervisor, self.world.daemons.get(machine.id)
+        hypervisor = self.vm_world.nodes[machine.id].hypervisor
+        daemon = self.world.daemons.get(machine.id)
         unseen = not hypervisor.answers or machine.id in self.vm_world.blind
         unseen = unseen or (self.world.xapi is not None and machine.id in self.world.xapi.sick)
         return bool(unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned))
@@ -255,7 +259,8 @@ class HarmChecker(VmRule):
 
     def _has_newest_memory(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM has run in this instance, and has run in no other since."""
-        executions, image = self.vm_world.executions, original_name_of(instance.vm)
+        executions = self.vm_world.executions
+        image = original_name_of(instance.vm)
         if running := executions.now.get(image):
             return instance.running and len(running) == 1
         last = next((each for each in reversed(executions.past) if each.vm == image), None)
@@ -263,7 +268,8 @@ class HarmChecker(VmRule):
 
     def _has_cause_outside_cluster(self, node: NodeId, instance: Instance) -> bool:
         """Return whether a user, an operator or a failure of the guest or the node is the cause."""
-        users, name = self.vm_world.users, instance.vm.name
+        users = self.vm_world.users
+        name = instance.vm.name
         stopped = not users.wanted.get(name) or name in users.shut_down
         protected = self._is_only_asked_to_shut_down(node, instance)
         return (
@@ -327,7 +333,8 @@ class HarmChecker(VmRule):
         """Return whether another side can run the VM, or has begun to take it over when it could."""
         if Allowance.REPLACEABLE.covers(self._happened_just_now(self.replaceable, node)):
             return True
-        ledger, timing = self.vm_world.newest(), self.world.options.timing
+        ledger = self.vm_world.newest()
+        timing = self.world.options.timing
         row = ledger.row_of(instance.vm)
         moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
         could = _happened_since(self.replaceable, node, self._stopped_at(node, instance) - timing.lease_ms)
@@ -349,7 +356,9 @@ class HarmChecker(VmRule):
 
     def _endurance_means_of(self, node: NodeId) -> Means:
         """Return the facts from which `check` calculates its times. The heartbeat counts if this node has beaten lately."""
-        world, options, vms = self.world, self.vm_world.options, self.vm_world.vm_config_of(node)
+        world = self.world
+        options = self.vm_world.options
+        vms = self.vm_world.vm_config_of(node)
         timing = world.options.timing
         return Means(
             timing,
@@ -407,7 +416,8 @@ class HarmChecker(VmRule):
 
     def _may_xapi_watchdog_expire(self, xapi: Xapi, node: NodeId) -> bool:
         """Return whether the host has failed or was given up, or its outage is too long for the timeout that it should have."""
-        options, dog = self.world.options, self.vm_world.nodes[node].watchdog
+        options = self.world.options
+        dog = self.vm_world.nodes[node].watchdog
         timeout_ms = min(options.xapi_timeout_ms, dog.most_ms) or self.vm_world.options.watchdog_ms
         starved_at = max(0, self.world.heap.now - timeout_ms - SLACK_MS)
         if self._was_faulty(node, starved_at) or Allowance.XAPI_OUTAGE.covers(xapi.file.slot_of(node).excluded):
@@ -450,7 +460,8 @@ class HarmChecker(VmRule):
 
     def _is_watchdog_reset_justified(self, node: NodeId) -> bool:
         """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""
-        options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
+        options = self.vm_world.options
+        hypervisor = self.vm_world.nodes[node].hypervisor
         starved_at = self.world.heap.now - options.watchdog_ms - SLACK_MS
         if self._was_faulty(node, starved_at):
             return True

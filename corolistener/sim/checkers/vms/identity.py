@@ -38,7 +38,8 @@ def is_rightly_unmanaged(vm_world: VmWorld, node: NodeId, image: VmName) -> bool
     That is the case if the user or the settings exclude the VM from management, or if another VM has the same name.
     An isolated node may know of such a name conflict after the other nodes have resolved it.
     """
-    instance, ledger = instance_of(vm_world, node, image), vm_world.newest()
+    instance = instance_of(vm_world, node, image)
+    ledger = vm_world.newest()
     if instance is None or ledger.row_of(instance.vm) is not None:
         return False
     hidden = instance.vm.name in vm_world.nodes[node].hypervisor.hidden
@@ -53,7 +54,9 @@ def has_missed_adoption(vm_world: VmWorld, node: NodeId, image: VmName) -> bool:
     The VM is excluded from adoption now, and the node has neither a label nor a row. Every other copy of the row, in memory or
     on a disk, must carry the adoption's mark, and its holder must not have heard that the node stored it (safety rule 1).
     """
-    world, instance, hidden = vm_world.world, instance_of(vm_world, node, image), vm_world.nodes[node].hypervisor.hidden
+    world = vm_world.world
+    instance = instance_of(vm_world, node, image)
+    hidden = vm_world.nodes[node].hypervisor.hidden
     if instance is None or instance.generation or not (instance.let_go or instance.vm.name in hidden):
         return False
     copies = [(n, m.memory.ledger, m.memory.heard) for n, m in world.machines.items()]
@@ -79,7 +82,8 @@ def check_namesake_untouched(vm_world: VmWorld, node: NodeId, action: TicketedAc
     """
     if not isinstance(action, SuspendVm | StopVm | ShutDownVm | MigrateVm | ResumeVm):
         return None
-    instance, ledger = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest()
+    instance = vm_world.nodes[node].hypervisor.instances.get(action.name)
+    ledger = vm_world.newest()
     if instance is None or not instance.vm.matches_uuid(action.uuid) or ledger.row_of(instance.vm) is not None:
         return None
     row = ledger.placements.get(action.name)
@@ -99,7 +103,8 @@ def check_manual_start_survives(vm_world: VmWorld, health: Health, node: NodeId,
     world = vm_world.world
     if not isinstance(action, StopVm) or not health.is_in_working_majority(node) or health.steady_ms() < STARTING_MS:
         return None
-    instance, row = vm_world.nodes[node].hypervisor.instances.get(action.name), vm_world.newest().placements.get(action.name)
+    instance = vm_world.nodes[node].hypervisor.instances.get(action.name)
+    row = vm_world.newest().placements.get(action.name)
     if instance is None or instance.generation or row is None or row.to or row.node == node:
         return None
     where, at = vm_world.users.began.get(action.name, (NodeId(0), 0))
@@ -142,7 +147,8 @@ def check_forgotten_rows(vm_world: VmWorld, ledger: Ledger, rows: Rows) -> str |
     """
     renamed = {row.vm.uuid for row in rows.placed}
     for name in rows.forgotten:
-        row, users = ledger.placements.get(name), vm_world.users
+        row = ledger.placements.get(name)
+        users = vm_world.users
         if row is None or row.vm.uuid in renamed | users.ended or name in users.let_go:
             continue
         if not row.on or users.may_seem_shut_down(name, vm_world.world.heap.now) or _is_forget_pending(vm_world, name):

@@ -8,16 +8,20 @@ from corolistener.sim.world import accounts
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
 
-STAYS_MS, TOLD_MS = 60_000, 1000
+STAYS_MS = 60_000
+TOLD_MS = 1000
 """The least time for which a leaving node waits for the guests of other nodes, and the time in which it learns of them."""
 
 
 def check_farewell_keeps_quorum(world: World, node: NodeId) -> str | None:
     """Return a violation if this node's farewell takes the quorum from a leaving node whose guests are still shutting down."""
-    vm_world, corosync, daemon = world.vm_world, world.totem.nodes.get(node), world.daemons[node]
+    vm_world = world.vm_world
+    corosync = world.totem.nodes.get(node)
+    daemon = world.daemons[node]
     if vm_world is None or corosync is None or len(daemon.asked) != 1 or world.heap.now > daemon.asked[0] + STAYS_MS:
         return None
-    s, others = daemon.pump.core.state, corosync.group - {node}
+    s = daemon.pump.core.state
+    others = corosync.group - {node}
     if not world.totem.is_quorate(node) or not s.lease.is_valid(daemon.now()) or s.replica.ledger.panic is not None:
         return None
     if accounts.uses_two_node(world) or world.options.quorum.device or accounts.have_majority(world, others):
@@ -35,7 +39,8 @@ def _has_guests_shutting_down(vm_world: VmWorld, node: NodeId) -> bool:
 
 def check_farewell_leaves_no_lock(world: World, node: NodeId) -> str | None:
     """Return a violation if this node leaves gracefully but still locks the disk image of a VM that other nodes may start."""
-    vm_world, corosync = world.vm_world, world.totem.nodes.get(node)
+    vm_world = world.vm_world
+    corosync = world.totem.nodes.get(node)
     if vm_world is None or corosync is None or len(corosync.group) < 2:
         return None
     if node in world.daemons and world.daemons[node].pump.core.state.group.ring != corosync.ring.id:

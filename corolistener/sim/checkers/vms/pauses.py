@@ -14,7 +14,8 @@ from corolistener.sim.machine.executions import NEWS_MS
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.vm_jobs import vm_name_of
 
-WINDOW_MS, RESUMES_MOST = 20_000, 9
+WINDOW_MS = 20_000
+RESUMES_MOST = 9
 """A VM may be resumed at most RESUMES_MOST times within WINDOW_MS. An exponential back-off from 250 ms results in 7 resumes.
 The limit allows 2 more, because a node also resumes its VMs after it has lost and regained its lease."""
 BUSY_MS = NEWS_MS[2] + 200
@@ -31,9 +32,13 @@ class Pauses(VmRule):
     def check_before_effect(self, machine: Machine, action: TicketedAction) -> str | None:
         if not isinstance(action, ResumeVm):
             return None
-        node, name, now = machine.id, vm_name_of(action), self.world.heap.now
-        hypervisor, daemon = self.vm_world.nodes[node].hypervisor, self.world.daemons[node]
-        instance, what = hypervisor.instances.get(name), f"ResumeVm({name}) on node {node}"
+        node = machine.id
+        name = vm_name_of(action)
+        now = self.world.heap.now
+        hypervisor = self.vm_world.nodes[node].hypervisor
+        daemon = self.world.daemons[node]
+        instance = hypervisor.instances.get(name)
+        what = f"ResumeVm({name}) on node {node}"
         if instance is None:
             return None
         told = max(instance.since, hypervisor.life_at, self.records.back.get(node, 0)) + BUSY_MS + hypervisor.lag_ms

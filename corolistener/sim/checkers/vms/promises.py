@@ -32,8 +32,10 @@ class Promises(VmRule):
         if not isinstance(action, StartVm | ResumeVm):
             return None
         node = machine.id
-        name, what = vm_name_of(action), f"{type(action).__name__}({vm_name_of(action)}) on node {node}"
-        daemon, instance = self.world.daemons[node], self.vm_world.nodes[node].hypervisor.instances.get(name)
+        name = vm_name_of(action)
+        what = f"{type(action).__name__}({vm_name_of(action)}) on node {node}"
+        daemon = self.world.daemons[node]
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
         if isinstance(action, ResumeVm) and instance is not None and instance.arriving:
             return f"{what}, although the VM's incoming migration is incomplete"
         speaker, message = self.told.get(node, (None, Inventory()))

@@ -53,7 +53,8 @@ def _why_node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State,
 
 def _why_timeouts_unreliable(world: World, vm_world: VmWorld, node: NodeId, s: State) -> str | None:
     """Return why the other nodes cannot rely on this node's lease or watchdog, or None."""
-    known, lease_ms = s.replica.ledger.known.get(node), world.daemons[node].config.timing.lease_ms
+    known = s.replica.ledger.known.get(node)
+    lease_ms = world.daemons[node].config.timing.lease_ms
     if known is not None and known.lease_ms != lease_ms:
         return f"node {node}: the ledger has a lease of {known.lease_ms} ms, and the settings say {lease_ms} ms"
     if arming.disarm_order_of(s.replica.ledger.panic) is not None:
@@ -108,7 +109,8 @@ def _was_manual_start_suspended(world: World, vm_world: VmWorld, node: NodeId, n
     Returns False if the daemon exited before it could label the instance with the reason for the suspend. In that case the next
     daemon reports that the reason is unknown.
     """
-    instance, began = vm_world.nodes[node].hypervisor.instances.get(name), vm_world.users.began.get(name)
+    instance = vm_world.nodes[node].hypervisor.instances.get(name)
+    began = vm_world.users.began.get(name)
     if instance is None or name in vm_world.users.paused or _is_paused_by_user(world, name, node):
         return False
     if instance.running or instance.pause is not Pause.CALL:
@@ -158,7 +160,9 @@ def _why_frozen_vm_unsettled(
     world: World, vm_world: VmWorld, states: dict[NodeId, State], ledger: Ledger, row: Placed
 ) -> str | None:
     """Check a frozen VM (excluded from cluster decisions): it must run at most once, and the reason must still apply."""
-    name, instances, running = row.vm.name, _instances_by_node(vm_world, row.vm.name), _nodes_running_vm(vm_world, row)
+    name = row.vm.name
+    instances = _instances_by_node(vm_world, row.vm.name)
+    running = _nodes_running_vm(vm_world, row)
     if len(running) > 1:
         return f"{name} is frozen and runs on {running}"
     if not row.on and states.keys() == world.machines.keys() and _is_deleted_everywhere(vm_world, row):
@@ -183,10 +187,13 @@ def _is_deleted_everywhere(vm_world: VmWorld, row: Placed) -> bool:
 
 def _why_stopped_vm_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM that the ledger lists as shut down is not running, and has not been started by its user since."""
-    name, instances, running = row.vm.name, _instances_by_node(vm_world, row.vm.name), _nodes_running_vm(vm_world, row)
+    name = row.vm.name
+    instances = _instances_by_node(vm_world, row.vm.name)
+    running = _nodes_running_vm(vm_world, row)
     if vm_world.users.wanted.get(name) and row.node in states and _was_manual_start_suspended(world, vm_world, row.node, name):
         return f"{name} is shut down, and its user started it on node {row.node}"
-    image, users = original_name_of(row.vm), vm_world.users
+    image = original_name_of(row.vm)
+    users = vm_world.users
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
         must_know = node == row.node and image not in users.shut_down  # else the node may have failed right after the start
@@ -210,7 +217,9 @@ def _why_lost_vm_unsettled(vm_world: VmWorld, states: dict[NodeId, State], ledge
 
 def _why_placed_vm_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
     """Check that a VM runs on its assigned member with the correct generation label, and has no other instance."""
-    name, instances, running = row.vm.name, _instances_by_node(vm_world, row.vm.name), _nodes_running_vm(vm_world, row)
+    name = row.vm.name
+    instances = _instances_by_node(vm_world, row.vm.name)
+    running = _nodes_running_vm(vm_world, row)
     stale = sorted(
         node for node in instances if node != row.node and node in states and not _has_paused_namesake(world, node, row)
     )
@@ -228,7 +237,8 @@ def _is_paused_by_user(world: World, name: VmName, node: NodeId) -> bool:
     """Return whether the user suspended this VM and no start request has succeeded since. Only such a VM may stay suspended."""
     vm_world = world.vm_world
     assert vm_world is not None
-    rest, (refused, request) = vm_world.users.paused.get(name), vm_world.users.asked_up.get(name, (None, 0))
+    rest = vm_world.users.paused.get(name)
+    (refused, request) = vm_world.users.asked_up.get(name, (None, 0))
     if rest is None and refused is not None and not _was_request_granted(world, request):
         rest = refused
     instance = vm_world.nodes[node].hypervisor.instances.get(name)

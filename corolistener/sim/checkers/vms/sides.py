@@ -52,7 +52,8 @@ class Sides:
 
     def update_records(self) -> None:
         """Update all records."""
-        world, now = self.world, self.world.heap.now
+        world = self.world
+        now = self.world.heap.now
         self._record_dead_links(now)
         self._forget_ended_pauses(now)
         self._record_daemon_states(now)
@@ -122,7 +123,8 @@ class Sides:
 
     def _is_quorate(self, group: Collection[NodeId]) -> bool:
         """Return whether these daemons have the votes, or are all the nodes in sync."""
-        world, first = self.world, next(iter(group), None)
+        world = self.world
+        first = next(iter(group), None)
         if first is None:
             return False
         if accounts.include_all_nodes_in_sync(world, group, first):
@@ -138,7 +140,9 @@ class Sides:
         return world.totem.is_quorate(first) and (votes or accounts.uses_two_node(world))
 
     def _on_sides_changed(self, found: list[Side]) -> None:
-        world, now, timing = self.world, self.world.heap.now, self.world.options.timing
+        world = self.world
+        now = self.world.heap.now
+        timing = self.world.options.timing
         members = {node for side in found for node in side}
         awake_at = min((self.paused_at.get(node, 0) for node in members), default=0)  # a paused daemon sees no outage
         hung_at = max((self.hung_at.get(node, 0) for node in members), default=0)  # one member's memory is enough
@@ -149,7 +153,8 @@ class Sides:
             self.deserted |= self._nodes_left_behind(side)
         self.deserted -= members
         self.unopposed = self._unopposed_nodes(members)
-        self.now, self.since = found, now
+        self.now = found
+        self.since = now
 
     def _unopposed_nodes(self, members: set[NodeId]) -> set[NodeId]:
         machines = self.world.machines

@@ -15,7 +15,8 @@ from corolistener.sim.world.options import STORAGE
 from corolistener.sim.world.storage import NOTICE_MS
 
 NEWS_MS = 1000
-MOVED_MS, FENCED_MS = 45_000, 75_000
+MOVED_MS = 45_000
+FENCED_MS = 75_000
 """The time after the limit within which a VM must run elsewhere, and the additional time if that needs a fence."""
 
 
@@ -102,7 +103,8 @@ class StorageChecker(VmRule):
 
     def _has_other_node_reached_storage(self, node: NodeId, for_ms: int) -> bool:
         """Return whether another node has reached the storage for this time during the failure, until a moment ago."""
-        now, others = self.world.heap.now, [path for other, path in self.paths.items() if other != node]
+        now = self.world.heap.now
+        others = [path for other, path in self.paths.items() if other != node]
         ends = range(now - NOTICE_MS - 2 * NEWS_MS, now + 1, NEWS_MS)
         failed_at = self.paths[node].changes[0][0] if for_ms > 0 else -now
         return any(path.worked_throughout(end - for_ms, end) for path in others for end in ends if end - for_ms >= failed_at)
@@ -173,7 +175,8 @@ class StorageChecker(VmRule):
         )
 
     def _is_evacuation_overdue(self, node: NodeId) -> bool:
-        options, since = self.vm_world.options, max(path.changes[-1][0] for path in self.paths.values() if path.changes)
+        options = self.vm_world.options
+        since = max(path.changes[-1][0] for path in self.paths.values() if path.changes)
         fences = bool(self.vm_world.nodes[node].hypervisor.writing) or not self.world.machines[node].powered
         provable = options.agents or (options.watchdog_ms and not options.weak)
         late = self.world.heap.now >= since + NOTICE_MS + options.storage_ms + MOVED_MS + FENCED_MS * fences

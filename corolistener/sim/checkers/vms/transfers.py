@@ -62,15 +62,19 @@ class TransferChecker(VmRule):
         return None
 
     def _update_migration_record(self, node: NodeId, name: VmName, job: Job) -> Seen:
-        now, daemon, hypervisor = self.world.heap.now, self.world.daemons.get(node), self.vm_world.nodes[node].hypervisor
+        now = self.world.heap.now
+        daemon = self.world.daemons.get(node)
+        hypervisor = self.vm_world.nodes[node].hypervisor
         seen = self.seen.setdefault(job, Seen(daemon, now, now))
         seen.still_ms = max(seen.still_ms, now - seen.moved_at)
         if job.copy is not None and job.copy.sent > seen.sent:
-            seen.sent, seen.moved_at = job.copy.sent, now
+            seen.sent = job.copy.sent
+            seen.moved_at = now
         row = daemon.pump.core.state.replica.ledger.placements.get(name) if daemon is not None else None
         hangs = now < self.hung_at.get(node, -CALL_MS) + CALL_MS or self._abort_hangs(node, name, job)
         if daemon is None or daemon is not seen.daemon or not daemon.responsive or hypervisor.listener is None or hangs:
-            seen.daemon, seen.since = daemon, now
+            seen.daemon = daemon
+            seen.since = now
         if row is not None and moves.cancellation_text(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
         seen.parted |= self._has_unpaired_mirror(node, name) or self._is_target_unattended(node, job)

@@ -10,8 +10,10 @@ def check_volume_activation(vm_world: VmWorld, node: NodeId, action: TicketedAct
     """Return a violation, or None. The cluster cannot know of a volume that a user or a boot has just activated."""
     if not vm_world.options.lvm or not isinstance(action, StartVm | MigrateVm):
         return None
-    world, name = vm_world.world, action.vm.name if isinstance(action, StartVm) else action.name
-    vm, members = vm_world.users.vms.get(name), world.daemons[node].pump.core.state.group.present
+    world = vm_world.world
+    name = action.vm.name if isinstance(action, StartVm) else action.name
+    vm = vm_world.users.vms.get(name)
+    members = world.daemons[node].pump.core.state.group.present
     if vm is None or name in vm_world.users.doubled:
         return None
     active = {each for each, at in vm_world.nodes.items() if volumes_of(vm) & at.hypervisor.volumes}

@@ -43,7 +43,8 @@ class VoluntaryChecker(VmRule):
         if not isinstance(message, Append):
             return None
         s = self.world.daemons[node].pump.core.state
-        ledger, rows = s.replica.ledger, message.rows
+        ledger = s.replica.ledger
+        rows = message.rows
         known = [(ledger.placements[row.vm.name], row) for row in rows.placed if row.vm.name in ledger.placements]
         begun = [row for before, row in known if row.to and not before.to]
         if why := next(filter(None, map(_check_target_allowed, begun)), None):
@@ -61,7 +62,8 @@ class VoluntaryChecker(VmRule):
         return why and f"{begun[0].vm.name} is moved to node {begun[0].to} voluntarily, {why}"
 
     def _check_no_urgent_work(self, s: State) -> str | None:
-        ledger, members = s.replica.ledger, s.group.present
+        ledger = s.replica.ledger
+        members = s.group.present
         if ledger.panic is not None or ledger.moving:
             return "during a panic or another move"
         lost = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and row.node not in members]
@@ -82,7 +84,9 @@ class VoluntaryChecker(VmRule):
     def _check_no_oscillation(self, ledger: Ledger, begun: list[Placed]) -> str | None:
         disturbed = len(self.world.struck), self.world.requests, self.forced
         if disturbed != self.disturbed:
-            self.disturbed, self.arrangements, self.attempts = disturbed, [], Counter()
+            self.disturbed = disturbed
+            self.arrangements = []
+            self.attempts = Counter()
         now = frozenset((name, row.node) for name, row in ledger.placements.items() if row.on)
         self.arrangements.append(now)
         names = {row.vm.name for row in begun}
@@ -105,7 +109,8 @@ def _check_moves_are_live(begun: list[Placed]) -> str | None:
 def _check_group_moves_together(ledger: Ledger, begun: list[Placed]) -> str | None:
     """Return a violation if a move leaves a VM of its `together` group behind. VmChecker checks `apart` and the capacity, for
     all moves."""
-    names, groups = {row.vm.name for row in begun}, frozenset[str]().union(*(row.vm.together for row in begun))
+    names = {row.vm.name for row in begun}
+    groups = frozenset[str]().union(*(row.vm.together for row in begun))
     others = (row for name, row in sorted(ledger.placements.items()) if row.on and name not in names)
     left = [row.vm.name for row in others if row.vm.together & groups and row.node != begun[0].to]
     return f"without {left[0]} of its group" if left else None

@@ -6,7 +6,7 @@ import pytest
 
 from corolistener.core.fencing import agents, schedule
 from corolistener.core.fencing.evidence import Attempt
-from corolistener.core.ledger import adopted, replication
+from corolistener.core.ledger import adoption_marks, replication
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import EMPTY, Known, Panic, Proven, Rows, Version
@@ -17,9 +17,8 @@ from corolistener.core.protocol.actions import CancelFence, DropAddress, KillSer
 from corolistener.core.protocol.events import Outcome, Result, SendingLost
 from corolistener.core.protocol.messages import Hello, Refused, RequestForwarded, Term
 from corolistener.core.protocol.requests import FenceRequest
-from corolistener.core.recovery import relocation
 from corolistener.core.vms.instance import Instance
-from corolistener.ids import Instant, Ticket, VmName
+from corolistener.ids import Instant, Ticket
 from unit.core.test_invariants import GONE, ME, NOW, OTHER, ROW, acting_master
 
 AGENT_MS = 5000
@@ -142,18 +141,6 @@ def test_a_term_that_goes_on_from_what_is_not_here_is_answered_by_a_hello() -> N
     assert not s.replica.open
 
 
-def test_whatever_falls_due_is_considered() -> None:
-    """Regression: when the retry times of two VMs expired in turn, the master saw no change and skipped the second retry."""
-    first, second = VmName("x"), VmName("y")
-    s = acting_master(*(replace(ROW, vm=replace(ROW.vm, name=name)) for name in (first, second))).state
-    s.planning.retry_at = {first: NOW, second: Instant(NOW + 1)}
-    relocation._plan_vm_changes(s, NOW)
-    considered = s.planning.considered.inputs
-    assert s.planning.retry_at == {second: NOW + 1}
-    relocation._plan_vm_changes(s, Instant(NOW + 1))
-    assert s.planning.considered.inputs != considered
-
-
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s = acting_master().state
     s.quorum.expected = 3
@@ -170,6 +157,6 @@ def test_only_the_term_of_an_adoption_shows_that_its_row_is_stored(terms: int, c
     """A later term on the lost node's disk may have been opened without the row, by a majority that never committed it."""
     s = acting_master().state
     at = s.replica.version
-    s.replica.ledger.apply_rows(Rows(placed=(adopted.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
+    s.replica.ledger.apply_rows(Rows(placed=(adoption_marks.with_adoption_mark(s, replace(ROW, node=GONE, generation=1)),)))
     s.replica.heard[GONE] = replace(at, term=at.term + terms, index=at.index + changes)
-    assert bool(adopted.unstored_rows(s, GONE)) is not stored
+    assert bool(adoption_marks.unstored_rows(s, GONE)) is not stored

@@ -5,7 +5,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from corolistener.core.ledger import replication, writing
+from corolistener.core.ledger import persistence, replication
 from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.messages import Definition
@@ -22,16 +22,16 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
     row = replace(ROW, vm=replace(A, definition=TEXT.definition))
     s.replica.apply_rows(Rows(placed=(row,)))
     s.definitions.unwritten[A.name, TEXT.definition] = TEXT
-    writing.start_write_if_due(s, NOW)
+    persistence.start_write_if_due(s, NOW)
     assert s.out.take_actions() == []
     assert s.replica.behind
     s.definitions.unwritten.clear()
-    writing.start_write_if_due(s, NOW)
+    persistence.start_write_if_due(s, NOW)
     (record,) = s.out.take_actions()
     assert isinstance(record, Record)
     assert record.rows.placed == (row,)
     assert not s.replica.behind
-    writing.start_write_if_due(s, NOW)
+    persistence.start_write_if_due(s, NOW)
     assert s.out.take_actions() == [], "only one write runs at a time"
 
 

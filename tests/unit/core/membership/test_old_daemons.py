@@ -147,7 +147,7 @@ def test_the_rounds_end_whatever_an_old_daemon_has_missed(monkeypatch, nodes, ol
     teller = played(f"nodes {nodes}", "boot", "settle", f"install 9 {old}", "advance 2s")
     teller.play([f"sigstop {old}", f"install 11 {restarted}", "advance 3s"])
     log = teller.play([f"sigcont {old}", "advance 2s"])
-    views = state(teller, int(restarted[1])).group.news
+    last_round = state(teller, int(restarted[1])).group.round_since
     log += teller.play(["advance 4s"])
-    assert state(teller, int(restarted[1])).group.news == views
+    assert state(teller, int(restarted[1])).group.round_since == last_round
     assert not [line for line in log if "absent" in line or "lease-ended" in line.removeprefix(f"{old} lease-ended")]

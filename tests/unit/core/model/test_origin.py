@@ -14,7 +14,7 @@ from corolistener.core.model.vm_later import NOTHING, Need
 from corolistener.core.placement import holds
 from corolistener.core.placement.planner import plan_placements
 from corolistener.core.recovery.adoption import _row_updated_from_report, _vm_as_edited
-from corolistener.core.vms import written
+from corolistener.core.vms import definition_reports
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
 from corolistener.wire.later import OF_VM
@@ -37,7 +37,7 @@ def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> li
     ledger, instances = Ledger(), Instances(known=True, written={WEB: Report(here, None)})
     ledger.apply_rows(Rows(placed=(placed,)))
     store = store or DefinitionStore(replicated={(WEB, "new")})
-    return [each.vm for each in written.edited_vm_reports(instances, ledger, N1, store, lambda report: report)]
+    return [each.vm for each in definition_reports.edited_vm_reports(instances, ledger, N1, store, lambda report: report)]
 
 
 def test_an_edit_is_reported_only_by_the_origin_and_only_until_it_is_recorded() -> None:
@@ -65,7 +65,7 @@ def test_an_older_daemon_that_changes_the_definition_voids_the_origin() -> None:
 
 @pytest.mark.parametrize(("state", "generation"), [(VmState.SUSPENDED, 1), (None, 0)])
 def test_an_old_instance_does_not_bring_its_definition_back(state: VmState | None, generation: int) -> None:
-    report = written.report_with_origin(Report(seen("former"), state, generation), row(N2), N1)
+    report = definition_reports.report_with_origin(Report(seen("former"), state, generation), row(N2), N1)
     assert _row_updated_from_report(row(N2), N1, report, False) == row(N2)
 
 

@@ -12,7 +12,7 @@ from corolistener.core.model.reports import Inventory, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.core.recovery import failing, migration
+from corolistener.core.recovery import migration, start_failures
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -151,10 +151,10 @@ def test_giving_up_is_a_promise_for_one_generation_by_the_node_of_the_placement(
     for generation, promised in ((4, True), (3, False), (0, False)):
         s = line(row, source=has(troubles=(Trouble(A.name, "it crashed", generation),)))
         assert member_reports.has_released_vm(s, row, SOURCE) is promised
-        assert list(failing.relocate_failing_vm(s, NOW)) == [A.name] * promised
+        assert list(start_failures.relocate_failing_vm(s, NOW)) == [A.name] * promised
     s = line(row, target=has(troubles=(Trouble(A.name, "it crashed", 4),)))
     assert not member_reports.has_released_vm(s, row, TARGET)
-    assert failing.relocate_failing_vm(s, NOW) == {}
+    assert start_failures.relocate_failing_vm(s, NOW) == {}
 
 
 def test_what_is_shut_down_is_released_by_who_has_none() -> None:

@@ -110,7 +110,6 @@ class Side:
 
     def acts(self):
         """Return the actions of a pass."""
-        self.state.instances.turn += 1
         reconciler.reconcile_instances(self.state, self.now)
         watch.watch_migrations(self.state, self.now)
         return [each for each in self.state.out.take_actions() if not isinstance(each, Note)]

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from corolistener.core.model.config import Timing
-from corolistener.core.model.reports import OutgoingJob, Report, VmState
+from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
@@ -305,18 +305,3 @@ def test_other_failures_count_as_usual_after_a_locked_image(result: Result, coun
     for _ in range(5):
         counted_after(it, Result.LATER)
     assert counted_after(it, result) == counted
-
-
-@pytest.mark.parametrize(
-    "change",
-    [{"unmanaged": "why"}, {"let_go": True}, {"immovable": "why"}, {"migrating": True}, {"job": OutgoingJob("1")}],
-    ids=lambda change: next(iter(change)),
-)
-def test_a_report_that_changes_one_field_counts_as_a_change(change):
-    instances = Instances()
-    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
-    turn = instances.turn
-    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3))
-    assert instances.turn == turn
-    instances.on_instance_observed(ObservedInstance(VM, RUNNING, 3, **change))
-    assert instances.turn == turn + 1

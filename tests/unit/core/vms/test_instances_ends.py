@@ -41,7 +41,8 @@ def test_nothing_is_decided_before_the_cause_is_known(how: str) -> None:
     instances, instance = made()
     vanish(instances, how)
     assert wanted(instance) is Target.KEEP
-    assert not instance.time_out_wait_for_cause(Instant(LATER - 1), TIMING)
+    instance.time_out_wait_for_cause(Instant(LATER - 1), TIMING)
+    assert instance.failures.awaits_cause
     assert not instance.idle
     assert [each.state for each in build_inventory(instances, Ledger(), NodeId(1)).instances] == [None], (
         "the others are told that it is in doubt"
@@ -63,20 +64,22 @@ def test_the_cause_follows(how: str) -> None:
     assert build_inventory(instances, Ledger(), NodeId(1)).ended == ()
     assert instance.failures.crashes == 1
     assert wanted(instance) is Target.RUN
-    assert not instance.time_out_wait_for_cause(LATER, TIMING), "a termination is counted only once"
+    assert not instance.failures.awaits_cause, "a termination is counted only once"
 
 
 def test_without_a_cause_it_is_a_crash_and_that_is_taken_back_until_it_is_started_again() -> None:
     instances, instance = made()
     vanish(instances, "look")
-    assert instance.time_out_wait_for_cause(LATER, TIMING)
+    instance.time_out_wait_for_cause(LATER, TIMING)
+    assert not instance.failures.awaits_cause
     assert (instance.failures.crashes, wanted(instance)) == (1, Target.RUN)
     instances.on_instance_stopped(VM.name, True, LATER, TIMING)
     assert build_inventory(instances, Ledger(), NodeId(1)).ended == (VM.name,)
     assert not instance.failing
     instances, instance = made()
     vanish(instances, "look")
-    assert instance.time_out_wait_for_cause(LATER, TIMING)
+    instance.time_out_wait_for_cause(LATER, TIMING)
+    assert not instance.failures.awaits_cause
     instance.begin_operation(Ticket(1), Operation.START, 3)
     instances.on_instance_stopped(VM.name, True, LATER, TIMING)
     assert build_inventory(instances, Ledger(), NodeId(1)).ended == (), "the event may refer to the next instance"
@@ -100,7 +103,8 @@ def test_late_news_of_the_former_one_is_no_end_of_one_whose_start_is_in_doubt() 
 def test_a_suspended_one_that_is_gone_has_not_crashed() -> None:
     instances, instance = made(SUSPENDED)
     vanish(instances, "list")
-    assert instance.time_out_wait_for_cause(LATER, TIMING)
+    instance.time_out_wait_for_cause(LATER, TIMING)
+    assert not instance.failures.awaits_cause
     assert (instance.failures.crashes, wanted(instance)) == (0, Target.RUN)
 
 
@@ -131,5 +135,5 @@ def test_what_runs_again_has_not_ended() -> None:
     vanish(instances, "look")
     instances.on_instance_observed(ObservedInstance(VM, RUNNING, 0))
     assert instance.failures.stopped_at is None
-    assert not instance.time_out_wait_for_cause(LATER, TIMING)
+    assert not instance.failures.awaits_cause
     assert not instance.failures.crashes

@@ -168,8 +168,9 @@ def test_a_resumption_that_does_not_hold_waits_longer_each_time() -> None:
     assert [(each.name, each.why) for each in build_inventory(instances, Ledger(), NodeId(1)).troubles] == [
         (VM.name, "I/O error")
     ]
-    assert not reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS - 1))
-    assert reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS))
+    reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS - 1))
+    assert instance.failing
+    reset_if_recovered(instance, Instant(instance.pause.troubled_at + HOLD_MS))
     assert build_inventory(instances, Ledger(), NodeId(1)).troubles == ()
     paused(instances, Pause.IO_ERROR, now=now + HOLD_MS)
     assert instance.pause.troubles == 1

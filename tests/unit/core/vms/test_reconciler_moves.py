@@ -251,7 +251,7 @@ def test_a_users_job_is_aborted_if_its_target_has_no_daemon():
 
 
 def test_the_consent_waits_for_what_the_target_must_prepare(monkeypatch):
-    monkeypatch.setattr(reconciler.mirrored, "check_operation_may_begin", lambda *_: False)
+    monkeypatch.setattr(reconciler.mirror_access, "check_operation_may_begin", lambda *_: False)
     side = source()
     side.sees(RUNNING, job=JOB)
     side.records(BY_USER)
@@ -340,7 +340,11 @@ def test_an_operation_in_flight_opens_the_hook_only_if_it_is_our_start():
 
 @pytest.mark.parametrize(
     ("room", "check"),
-    [("activation", "why_volumes_not_ready"), ("mirrored", "why_mirrors_not_ready"), ("standing", "why_files_not_ready")],
+    [
+        ("activation", "why_volumes_not_ready"),
+        ("mirror_access", "why_mirrors_not_ready"),
+        ("copy_status", "why_files_not_ready"),
+    ],
 )
 def test_nothing_arrives_before_its_disks_and_its_state(monkeypatch, room, check):
     side = Side(TARGET, row=MOVING)

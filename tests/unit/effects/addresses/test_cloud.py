@@ -10,7 +10,7 @@ import pytest
 
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.protocol.events import AddressGone, Result
-from corolistener.effects.addresses import announce as announcer
+from corolistener.effects.addresses import cloud as announcer
 from corolistener.errors import EffectError
 from unit.effects.conftest import BOTH, FOUR, GHOST, NODE_MAC, SIX, announce, drop, eventually, hold, opened
 

@@ -7,7 +7,7 @@ __all__ = ["pytestmark"]
 A_VM = """
 import asyncio, pathlib, uuid
 from corolistener.core.protocol.actions import EndIsolation, Isolate
-from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.isolation_record import IsolatedVms
 from corolistener.effects.isolation import ability, effect, freezer, reconnection
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe

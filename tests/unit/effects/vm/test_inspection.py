@@ -11,7 +11,7 @@ from corolistener.core.model.reports import Pause
 from corolistener.effects.vm.domain_xml import Content
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import Rules, find_pause_reason, inspect_domain
-from corolistener.effects.vm.reports.sights import written_paths
+from corolistener.effects.vm.reports.observations import written_paths
 from corolistener.effects.vm.settings import VmSettings
 
 XML = "<domain type='test'><name>saved</name><memory>1024</memory><os><type>hvm</type></os></domain>"

@@ -9,7 +9,7 @@ from corolistener.effects.vm import jobs
 from corolistener.effects.vm.inspection import Rules, inspect_domain
 from corolistener.effects.vm.reports import hand_over
 from corolistener.effects.vm.reports.hand_over import wait_for_hand_over
-from corolistener.effects.vm.reports.sights import has_new_disks_or_migration
+from corolistener.effects.vm.reports.observations import has_new_disks_or_migration
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import is_known_to_lock
 from corolistener.host import storage_probe

@@ -5,7 +5,7 @@ import pytest
 from corolistener.core.model.vm import Vm
 from corolistener.effects.vm.domain_xml import canonical_definition
 from corolistener.effects.vm.starting import choose_definition
-from corolistener.effects.vm.trial.harmless import strip_for_trial
+from corolistener.effects.vm.trial.sanitizer import strip_for_trial
 
 FILES = "<loader readonly='yes' type='pflash'{}>/usr/share/OVMF/CODE.fd</loader><nvram template='/VARS.fd'{}>/web.fd</nvram>"
 CRITERIA = "<firmware><feature enabled='no' name='secure-boot'/></firmware>"

@@ -5,7 +5,7 @@ import os
 import pytest
 from project.test_purge import purged
 
-from corolistener.cli.checks import hidden_setting
+from corolistener.cli.checks import vms
 from corolistener.errors import EffectError
 from corolistener.host.hypervisor import migration_host
 from unit.host.hypervisor.test_libvirt_conf import as_libvirt
@@ -80,9 +80,9 @@ def test_later_lines_stay_lines(conf, undo, first):
 
 def test_ours_gives_way_to_a_later_value(conf):
     migration_host.update(RING)
-    assert not list(hidden_setting.check_migration_host(None))
+    assert not list(vms.check_migration_host(None))
     conf.write_bytes(conf.read_bytes() + USERS[0])
-    (finding,) = hidden_setting.check_migration_host(None)
+    (finding,) = vms.check_migration_host(None)
     assert "config keygen --tls" in finding.text
     assert migration_host.update(RING)[0]
     assert in_force(conf) == "mine"

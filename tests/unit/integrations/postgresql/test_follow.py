@@ -10,7 +10,7 @@ import psycopg2
 import pytest
 from psycopg2.extensions import POLL_OK, parse_dsn
 
-from corolistener.integrations.postgresql import demote, directory, follow, kept, postmaster, resync, survey
+from corolistener.integrations.postgresql import demote, directory, follow, postmaster, replaced_data, resync, survey
 from corolistener.integrations.postgresql.contract import Failure
 
 PRIMARY = "192.0.2.2"
@@ -94,7 +94,7 @@ class Host:
         resync.rewind_or_copy(self.data, primary, me, "it has diverged")
 
     def kept_tables(self):
-        return [Path(each.path, "data/table").read_text() for each in kept.list_backups(self.data)]
+        return [Path(each.path, "data/table").read_text() for each in replaced_data.list_backups(self.data)]
 
 
 def _link(connection):
@@ -227,5 +227,5 @@ def test_the_kept_data_is_on_the_disk_before_the_rewind(host, monkeypatch):
 
     monkeypatch.setattr(os, "fsync", fsync)
     host.rewind()
-    [found] = kept.list_backups(host.data)
+    [found] = replaced_data.list_backups(host.data)
     assert {Path(found.path, each).stat().st_ino for each in ("data/table", "data", "..")} <= synced

@@ -8,7 +8,8 @@ from alembic import op
 revision = "0002"
 down_revision = "0001"
 
-TIME, NUMBER = sa.DateTime(timezone=True), sa.BigInteger()
+TIME = sa.DateTime(timezone=True)
+NUMBER = sa.BigInteger()
 
 
 def upgrade() -> None:
@@ -50,7 +51,8 @@ def _periods_from_events(*codes: str) -> list[dict[str, Any]]:
         "fields": sa.JSON(),
     }
     event = sa.table("event", *(sa.column(name, kind) for name, kind in kinds.items()))
-    rows, current = [], dict[tuple[int, str | None], dict[str, Any]]()
+    rows = []
+    current = dict[tuple[int, str | None], dict[str, Any]]()
     for _, node, time, code, vm, fields in op.get_bind().execute(event.select().where(event.c.code.in_(codes)).order_by("id")):
         current.pop((node, vm), {})["until"] = time
         if code == "vm-forgotten":
