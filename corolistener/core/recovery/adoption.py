@@ -240,9 +240,17 @@ def _resolve_name_conflict(draft: Draft, node: NodeId, report: Report, other: Pl
         draft.forget_row(other, f"another VM has its name, {report.vm.uuid}")
     elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
         return  # the node will report again after the ledger has recorded the old VM's stop
+    elif _is_starting(s, other) and not member_reports.has_seen_current_row(s, other.vm.name, node):
+        return  # an operator may have started it in spite of this report; the freeze follows when it runs
     elif not other.frozen:
         why = f"has the name of another VM, {report.vm.uuid}, which runs on {presence.node_name(s, node)}"
         _put_row_and_log_freeze(draft, other, replace(other, frozen=why))
+
+
+def _is_starting(s: RecoveryScope, row: Placed) -> bool:
+    if not row.on or row.to or row.node not in s.group.present:
+        return False
+    return row.vm.name not in s.group.peers[row.node].inventory.running
 
 
 def _on_vm_renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
