@@ -10,6 +10,7 @@ definition that libvirt derives from the instance. If libvirt loses the definiti
 
 from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import replace
+from functools import lru_cache
 
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.model import boot_wait, needs, origin
@@ -23,6 +24,7 @@ from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
 
 
+@lru_cache(maxsize=1 << 12)  # each pass reports every instance, and this would be most of its work
 def report_with_origin(report: Report, row: Placed | None, me: NodeId) -> Report:
     """Return the report with this node as the origin of the definition.
 
