@@ -66,7 +66,8 @@ class Model:
                 _apply_step(allowed, step, [other for other in relevant if other.overlaps(step)])
         if vm.known["node"] in self.lost and "paused" in allowed["state"]:
             allowed["state"].add("running")
-        if vm.known["node"] in self.drained and "suspend" in self.verbs_of(vm.key):
+        verbs = self.verbs_of(vm.key)
+        if vm.known["node"] in self.drained and "suspend" in verbs and verbs & STARTS:
             allowed["state"].add("running")  # a VM that starts there migrates at once, and libvirt resumes it at the end
         if self.down or self.drained or vm.returns_home or self.verbs_of(HOST) & {*MOVES, "boot"}:
             allowed["node"] = {ANY}
