@@ -38,6 +38,8 @@ def decide_start(s: OperatorsScope, before: Placed, request: StartRequest, admis
         admission.add_warning(
             f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps"
         )
+    if adoption.is_name_contested(s, row):
+        admission.add_warning(f"{row.vm.name} is not restarted after a failure while another VM has its name")
     _log_new_placement(s, before, row)
     if row.node != before.node:
         return home_marks.with_operator_hold(s, wishes.without_wish(row))

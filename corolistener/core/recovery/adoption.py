@@ -5,7 +5,7 @@ the VM is taken into account. VMs are identified by UUID. If two VMs have the sa
 and neither VM is touched. See safety rules 1, 9 and 12.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from corolistener.core.fencing import holds
@@ -341,14 +341,13 @@ def _thaw_resolved_vms(draft: Draft) -> None:
     """Unfreeze each VM whose conflict is resolved: it no longer runs twice, and no other VM has its name."""
     s = draft.s
     rows = s.replica.ledger.placements
-    peers = [s.group.peers[node].inventory for node in s.group.present]
     frozen = [
         rows[name] for name in sorted(s.replica.ledger.frozen) if name not in draft.placed and name not in draft.forgotten
     ]
     if not frozen or not all(member_reports.is_inventory_complete(s, node) for node in s.group.present):
         return
     for row in frozen:
-        if not _is_name_contested(row, [report for said in peers if (report := said.by_name.get(row.vm.name)) is not None]):
+        if not is_name_contested(s, row):
             _thaw_if_single(draft, row)
 
 
@@ -411,6 +410,7 @@ def _may_boot(s: RecoveryScope, row: Placed, node: NodeId) -> bool:
     return row.on and not inputs.why_vm_does_not_fit(s, vm, node, there=True)
 
 
-def _is_name_contested(row: Placed, reports: Iterable[Report]) -> bool:
+def is_name_contested(s: RecoveryScope, row: Placed) -> bool:
     """Return whether a member reports a different VM that has the same name and is also eligible for adoption."""
+    reports = filter(None, (s.group.peers[node].inventory.by_name.get(row.vm.name) for node in s.group.present))
     return any(not row.vm.matches_uuid(each.vm.uuid) and each.state is not None and not each.unmanaged for each in reports)
