@@ -8,9 +8,9 @@ other nodes out of sync, in two changes. After the first, a commit needs a quoru
 a node is returning (core/ledger/sync). Once that is committed, every quorum of the former kind has a node that knows it, and
 such a node confirms no lease without the members that stay. So the second change needs only those members, and no proof.
 
-A member does not count as staying if it cannot store the ledger, or has emptied itself for its own leave. votequorum is not
-told, because it would count the other nodes as quorate too. So corosync's other clients have no quorum.
-tests/models/leaving.pml checks both changes exhaustively for three nodes.
+A member that cannot store the ledger does not count as staying. votequorum is not told, because it would count the other nodes
+as quorate too. So corosync's other clients have no quorum. tests/models/leaving.pml checks both changes exhaustively for three
+nodes.
 """
 
 from corolistener.core.ledger import replication, state_disk, sync
@@ -61,16 +61,8 @@ def _is_all_committed(s: LedgerScope) -> bool:
 
 def _staying_voters(s: LedgerScope) -> frozenset[NodeId]:
     """Return the members with a vote that are neither leaving nor out of sync, and can store the ledger."""
-    members = {node for node in s.group.present if not _is_leaving(s, node)}.difference(state_disk.unwritable_members(s))
+    members = {node for node in s.group.present if not s.group.peers[node].leaving}.difference(state_disk.unwritable_members(s))
     return (sync.voting_nodes(s) - sync.nodes_in_state(s.replica.ledger, sync.OUT)) & members.union(s.group.pending)
-
-
-def _is_leaving(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether a member has announced its leave, or has emptied itself for it. It would take a vote with it."""
-    peer = s.group.peers[node]
-    maintenance = s.replica.ledger.maintenance.get(node)
-    is_emptying = maintenance is not None and maintenance.incarnation == peer.incarnation
-    return peer.leaving or (is_emptying and peer.inventory.complete and not peer.inventory.instances)
 
 
 def _must_stayers_go_on_alone(s: LedgerScope) -> bool:
