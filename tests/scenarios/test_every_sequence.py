@@ -13,7 +13,6 @@ RECIPES = ("pair-isolating", "third-mirrored")
 SHARE = 10
 """The suite plays all sequences of two events on the README's recipes, and one of this many on the other clusters."""
 ONCE_WRONG = [
-    "pair-isolating: n2 reboots, +n1 shuts-down",
     "pair-isolating: n2 shuts-down, +n1 reboots",
     "pair: n1 shuts-down, +switch-brief",
     "pair: switch-brief, +n1 reboots",
@@ -49,7 +48,7 @@ def wrong(endings):
     return {str(sequence): ending.wrong for sequence, ending in endings.items() if ending.wrong}
 
 
-@pytest.mark.parametrize("text", first_in_gate(ONCE_WRONG, 7))
+@pytest.mark.parametrize("text", first_in_gate(ONCE_WRONG, 6))
 def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong

@@ -328,8 +328,6 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     `held` is True if this node may still hold a duty of the master, such as the service.
     """
     still = not held and _vms_may_stay(s, now)
-    if held and departure.must_announce_before_service_stops(s):
-        resignation.announce_leave(s, now)
     if _must_leave_without_farewell(s) and not s.guard.storing:
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.emit(Leave())

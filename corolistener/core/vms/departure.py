@@ -9,7 +9,6 @@ SIGTERM makes a node leave, unless its daemon is only being restarted:
 2. It migrates its VMs, or shuts them down, as `on_shutdown` says. A VM that cannot migrate waits for no other.
 3. After `shutdown_timeout_s`, it suspends the VMs that still run, and frees their image locks (safety rule 8).
 4. It announces that it leaves, and that its watchdog is off. If the others need its vote, it hands that back (safety rule 42).
-   If another node leaves too, a host that stays off does not wait for its service with that.
 5. When the announcement is committed, it disarms the watchdog, and sends its farewell.
 
 It skips steps 1 and 2 without VMs, without a lease, in a panic, or if it is asked a second time. A host that stops with VMs
@@ -283,12 +282,6 @@ def must_stay_for_quorum(s: VmsScope, now: Instant) -> bool:
     else:
         s.departure.staying = None
     return stays
-
-
-def must_announce_before_service_stops(s: VmsScope) -> bool:
-    """Return whether this empty host stays off while another leaves too. That one may reboot, so it must keep its vote."""
-    stays_off = s.departure.host_stops and not s.departure.reboots
-    return stays_off and s.instances.known and not s.instances.any and bool(_other_leaving_members(s))
 
 
 def _longest_stay_ms(s: VmsScope) -> int:

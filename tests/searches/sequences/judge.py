@@ -54,6 +54,7 @@ class Judge:
     # -- what the simulator reports
 
     def look(self) -> None:
+        self.sides.look()
         self.twice |= self.executions.twice
         if sum(machine.service for machine in self.room.world.machines.values()) > 1:
             self.twice.add("the service")

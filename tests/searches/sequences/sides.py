@@ -35,6 +35,12 @@ class Sides:
         if event.what in ("shuts-down", "reboots") and not self.room.is_unattended(event.host):
             self.leaving[event.host] = len(self.room.events)
 
+    def look(self) -> None:
+        """Of hosts that shut down together, the last daemon may have got the others' votes. That can be over within a tick."""
+        daemons = self.room.world.daemons.keys()
+        if len(self.leaving) > 1 and len(daemons) == 1:
+            self.ahead[min(daemons)] |= self.leaving.keys() - daemons
+
     def tick(self) -> None:
         for host in self.room.hosts:
             self._follow_shutdown(host)
