@@ -40,6 +40,7 @@ ONCE_WRONG = [
     "pair/io-error/member: stop",
     "pair/running/off: recover-without",
     "pair/off/held: relocate",
+    "pair/migrating/beside-held: stop-cancel",
 ]
 STILL_WRONG = {
     "pair/running/member: migrate, virsh-destroy, daemon-restarts": ["web is running, not off"],

@@ -42,7 +42,8 @@ def decide_stop(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
 def decide_cancel_stop(s: OperatorsScope, row: Placed) -> Placed:
     """Return the row without its stop. Raises Refusal."""
     name = row.vm.name
-    if not row.on or (member_reports.has_seen_current_row(s, name, row.node) and _has_no_instance(s, row)):
+    has_ended = not row.to and member_reports.has_seen_current_row(s, name, row.node) and _has_no_instance(s, row)
+    if not row.on or has_ended:
         raise Refusal("not-running", f"{name} does not run; `{commands.vm_command('start', name)}` starts it")
     wish = wishes.wish_of(s, row)
     if wish is None or wish.goal is not Goal.STOP:
