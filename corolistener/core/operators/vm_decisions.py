@@ -110,7 +110,8 @@ def _decide_move(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admissi
     if not row.on:
         if row.node not in s.group.present and s.replica.ledger.proof_about(row.node) is None:
             where = presence.node_name(s, row.node)
-            raise Refusal("not-running", f"{name} does not run, and stays on {where} until that node is back or proven off")
+            why = f"{name} does not run, and stays on {where} until that node is back or proven off"
+            raise Refusal("not-running", f"{why}; see `corolistener status`")
         mend = commands.vm_command("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
     instance = member_reports.instance_report(s, name, row.node)
