@@ -5,15 +5,17 @@ A pass (core/steps) examines the whole state. Any event causes one, with two exc
 - A *routine* event repeats its predecessor, as nearly every heartbeat does. It needs no pass, if the last pass had nothing to
   do and no deadline is due. Random runs repeat skipped passes to check that.
 - With many VMs, a pass for each event of a failover or an adoption would cost the square of their number. So the events that
-  *can wait* share passes, of which one runs at least every INTERVAL_MOST_MS. No such event requires a VM to be suspended.
+  *can wait* share passes, of which one runs at least every INTERVAL_MOST_MS, except in a large adoption.
 
-Heartbeats, the lease and the watchdog never wait. A new kind of event belongs to neither exception.
+Heartbeats, the lease, the watchdog and the suspension at a lease's end never wait.
+A new kind of event belongs to neither exception.
 """
 
 from corolistener.core.disk import beats
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import Inventory, InventoryChange
+from corolistener.core.model.reports import Inventory, InventoryChange, VmState
+from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, Record, SetDeadline, SetPermit
 from corolistener.core.protocol.events import (
     Defined,
@@ -53,6 +55,9 @@ from corolistener.ids import Instant
 INTERVAL_MOST_MS = 50
 VMS_PER_MS = 4
 """The interval of shared passes grows by a millisecond for this number of VMs, because their cost grows too."""
+ADOPTIONS_FEW = 16
+ADOPTION_INTERVAL_MS = 250
+"""The interval while more than ADOPTIONS_FEW instances are being adopted. They run anyway, and passes would starve libvirt."""
 UNELECTING = (
     DiskReport,
     DatabaseReport,
@@ -112,6 +117,9 @@ def can_event_wait(s: State, event: Event) -> bool:
     match event:
         case Defined() | DefinitionSeen():
             return True
+        case Delivered(message=Append(rows=rows)):
+            is_adoption = all(row.generation == 1 and row.relocatable and row.later.wish is None for row in rows.placed)
+            return is_adoption and rows == Rows(placed=rows.placed) and _adopts_many(s)
         case Delivered(message=message):
             return isinstance(message, Heartbeat | Inventory | InventoryChange | Definition | Definitions)
         case InstanceChanged(_, observed) if observed is not None:
@@ -149,5 +157,14 @@ def _is_stable(s: State, now: Instant) -> bool:
 
 def pass_interval_ms(s: State) -> int:
     """Return the interval of shared passes. It is 0 with few VMs, so that no event waits."""
+    if _adopts_many(s):
+        return ADOPTION_INTERVAL_MS
     count = max(len(s.replica.ledger.placements), len(s.instances.vms))
     return min(count // VMS_PER_MS, INTERVAL_MOST_MS)
+
+
+def _adopts_many(s: State) -> bool:
+    """Return whether many running instances wait for their adoption, or for the label that ends it, and both can come."""
+    unlabelled = (each for each in s.instances.vms.values() if not each.generation and each.state is VmState.RUNNING)
+    waiting = [each for each in unlabelled if not (each.unmanaged or each.foreign or each.failures.attempts)]
+    return len(waiting) > ADOPTIONS_FEW and s.replica.ledger.panic is None

@@ -156,6 +156,20 @@ def test_shared_passes_are_few_and_never_far_apart(monkeypatch):
     assert max(later - earlier for earlier, later in pairwise(passes)) <= 50
 
 
+def test_only_a_large_adoption_has_fewer_passes():
+    made = crowded(3)
+    s = state(made, N2)
+    for number in range(2 * pass_gate.ADOPTIONS_FEW):
+        create(made, f"late{number}", N2)
+    intervals = set()
+    for _ in range(400):
+        made.pass_time(10)
+        intervals.add(pass_gate.pass_interval_ms(s))
+    assert pass_gate.ADOPTION_INTERVAL_MS in intervals
+    assert pass_gate.pass_interval_ms(s) <= pass_gate.INTERVAL_MOST_MS
+    assert {each.generation for each in s.instances.vms.values()} == {1}
+
+
 @pytest.mark.long
 def test_a_node_that_was_away_asks_for_many_definitions_without_pauses() -> None:
     made = swarm.booted(3)
