@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.diag import SS_ALL, SS_SYN_SENT, DiagSocket
 from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, FR_ACT_UNREACHABLE
+from pyroute2.netlink.rtnl.ndmsg import NUD_INCOMPLETE
 
 from corolistener.host.local_node import DISCARD
 from corolistener.host.nfs.client import KERNEL_PORT, OWN_PORTS, Server
@@ -88,6 +89,17 @@ def add_rule(server: Server) -> None:
 def remove_rule(server: Server) -> None:
     with _translate_netlink_errors(errno.ENOENT):
         _change_rule("del", server)
+
+
+def drop_packets_awaiting_arp() -> None:
+    """Delete the unresolved neighbours. The kernel then drops their queues at once, and not only after its last ARP request.
+
+    Such an entry has no address to lose. A route lookup would not tell which next hop an earlier packet has taken.
+    """
+    with _translate_netlink_errors(), IPRoute() as routes:
+        for each in list(routes.get_neighbours(family=socket.AF_INET, state=NUD_INCOMPLETE)):
+            with _translate_netlink_errors(errno.ENOENT):
+                routes.neigh("del", dst=each.get_attr("NDA_DST"), ifindex=each["ifindex"])
 
 
 def is_drained(server: Server) -> bool:

@@ -146,6 +146,9 @@ class IsolationEffect:
         for pid in set(pids) - self._examined:
             freezer.refuse_other_writes(pid, [each.address for each in servers])
             self._examined.add(pid)
+        if not all(map(block.is_drained, servers)):
+            with contextlib.suppress(OSError):  # it only shortens the wait below
+                block.drop_packets_awaiting_arp()
         _wait_until_or_raise(lambda: all(map(freezer.has_no_running_thread, pids)), "a frozen VM still executes")
         _wait_until_or_raise(
             lambda: all(map(block.is_drained, servers)), "packets for the storage wait in a queue of the network device"

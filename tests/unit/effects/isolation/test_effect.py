@@ -62,7 +62,17 @@ assert reconnection.RECOVER.read_text() == "N"
 
 block.remove_rule(NAS)
 sh(f"{on_nas} ip link set nas arp off; ip ntable change name arp_cache dev host mcast_probes 500; ip neigh flush dev host")
+sh("ip neigh add 192.0.2.77 dev host lladdr 02:00:00:00:00:77")
 kernel.send(b"old")
+assert not block.is_drained(NAS)
+isolate(first, patience_s=0)
+sh("ip neigh show dev host | grep -q '192.0.2.77 .*PERMANENT'")
+
+block.remove_rule(NAS)
+sh(f"{on_nas} ip link set nas arp on")
+kernel, served = connected(701)
+sh("tc qdisc add dev host root tbf rate 8bit burst 1600 limit 100000")
+kernel.send(bytes(10000))
 refused(first, "wait in a queue")
 block.refuse_earlier_rules(NAS)
 sh("ip link set host down")
