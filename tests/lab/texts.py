@@ -10,7 +10,7 @@ CLOUD_IP = f"{NETWORK}.100"
 CLOUD_IP6 = f"{NETWORK6}:100"
 
 # The timers of conf/corosync.conf.tuned.example.
-TUNED = {"token": 80, "coefficient": 0, "retransmit": 30, "join": 30, "knet_ping_interval": 200, "knet_ping_timeout": 500}
+TUNED = {"token": 250, "coefficient": 0, "knet_ping_interval": 200, "knet_ping_timeout": 500}
 
 # The vendor's own sample, byte for byte as on its web page.
 SEED = """\
@@ -75,8 +75,7 @@ def timers(token: int, coefficient: int, join: int | None, consensus: int | None
     """Return the totem timers (ms) as lines."""
     values = {"token": token, "token_coefficient": coefficient, "join": join, "consensus": consensus}
     values["token_retransmit"] = retransmit
-    if token > TUNED["token"]:  # the tuned profile is tested exactly as it is documented
-        values["seqno_unchanged_const"] = idle_rotations
+    values["seqno_unchanged_const"] = idle_rotations
     return "".join(f"\t{key}: {value}\n" for key, value in values.items() if value is not None)
 
 

@@ -39,8 +39,8 @@ from bench import (
     place,
     planner,
     power_loss,
+    profiles,
     repairs,
-    short_watchdog,
     storage,
     swarm,
     ten_vms,
@@ -204,6 +204,11 @@ def staged(*steps: Callable[[Bench, Scene], None]) -> Measure:
     return measure
 
 
+def profiled(profile: str, bench: Bench) -> Iterator[Figure]:
+    """The load lasts three periods of rest."""
+    return profiles.figures(profile, bench.turns(storage.ROUNDS), 3 * bench.idle_s, bench.progress)
+
+
 def stored(kind: str, bench: Bench) -> Iterator[Figure]:
     """Measure a VM's failover on one kind of storage."""
     return storage.figures(kind, bench.turns(storage.ROUNDS), bench.progress)
@@ -293,11 +298,14 @@ PARTS = {
         f"storage/{kind}": Part(f"a VM's failover on {title}", partial(stored, kind), (rack.cannot,))
         for kind, title in storage.KINDS.items()
     },
-    "storage/short": Part(
-        "the README's recipe with a watchdog of 5 s",
-        lambda b: short_watchdog.figures(b.turns(storage.ROUNDS), b.progress),
-        (rack.cannot,),
-    ),
+    **{
+        f"storage/{profile}": Part(
+            f"the README's recipe with {profile} timers: load, outages and power losses",
+            partial(profiled, profile),
+            (rack.cannot,),
+        )
+        for profile in profiles.TIMERS
+    },
     "storage/mirror-writes": Part(
         "writes to a mirror, against a hand-made DRBD and a plain volume",
         lambda b: mirror_writes.figures(b.turns(mirror_writes.ROUNDS), b.progress),

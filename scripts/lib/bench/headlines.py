@@ -24,7 +24,7 @@ MANY_LOST = "peers/ten-vms"
 AT_REST = "peers/at-rest"
 HEADLINES = {
     RECIPE: (LAUNCH,),
-    POWER_LOSS: (f"{RUNS}, defaults", f"{RUNS}, equal timers"),
+    POWER_LOSS: (f"{RUNS}, defaults", f"{RUNS}, tuned", f"{RUNS}, equal timers"),
     DEFAULTS: (VM,),
     MANY_LOST: (ALL_RUN,),
     AT_REST: (f"{CPU}, {TEN_VMS}", f"{CPU}, {ONE_VM}", f"{MEMORY}, {TEN_VMS}"),

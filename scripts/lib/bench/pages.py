@@ -24,7 +24,11 @@ LEAST_ROUNDS = 5
 PROGRAMS = (OURS, PACEMAKER)
 OF_RECIPE = (RECIPE, LAUNCH)
 COMPARED = tuple((part, what) for part, names in HEADLINES.items() if part != RECIPE for what in names)
-IN_README = ((POWER_LOSS, f"{RUNS}, defaults"), *((AT_REST, what) for what in HEADLINES[AT_REST]))
+IN_README = (
+    (POWER_LOSS, f"{RUNS}, defaults"),
+    (POWER_LOSS, f"{RUNS}, tuned"),
+    *((AT_REST, what) for what in HEADLINES[AT_REST]),
+)
 DETAILS = ((AT_REST, f"{CPU}, of which corosync, {TEN_VMS}"), (AT_REST, f"{WAKE_UPS}, {TEN_VMS}"))
 MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migrations.PAUSE, migrations.DRAIN))
 MOVERS = (OURS, migrations.PLAIN)

@@ -5,9 +5,12 @@ killed at once, and its kernel stays silent. The time ends when QEMU reports on 
 
 | row | corolistener | Pacemaker |
 |---|---|---|
-| defaults | corosync's timers of `init`; a watchdog of 10 s | corosync's own timers, as in Debian; a watchdog of 5 s |
+| defaults | corosync's timers of `init`; a watchdog of 7 s | corosync's own timers, as in Debian; a watchdog of 5 s |
+| tuned | those of `init --timers tuned`; a watchdog of 5 s | as with the defaults |
 | equal timers | corosync's timers of `init`; a watchdog of 5 s | the same timers and watchdog |
 
+- `init` chooses these watchdogs for a cluster that can isolate. These nodes have no NFS, so their usual timeout is set to
+  that. A dead node's proof is the same either way. The last release has its own default of 10 s, except with equal timers.
 - Pacemaker waits for stonith-watchdog-timeout after the loss is detected. That is 10 s here: twice sbd's watchdog, which is
   what Pacemaker chooses if the value is negative. It accepts down to 5 s, but that leaves a node that is cut off no time to
   notice its isolation and stop feeding the watchdog.
@@ -28,7 +31,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from lab.cluster import CHECKOUT, Conf
+from lab.cluster import CHECKOUT, TUNED, Conf
 from lab.pages.pair import NO_SERVICE
 from lab.texts import Listed, encrypted_conf
 
@@ -40,9 +43,10 @@ from bench.peers import OURS, PACEMAKER, RELEASED, Progress, against, each_of
 from bench.stamps import MS
 from bench.vm_scene import VmWorld
 from bench.vms import ORDINARY
+from corolistener.cli.setup.init_options import TIMERS
+from corolistener.core.model.config import Timing
 
 PROOF = "power loss → proof"
-GOAL = 0.92
 APART_S = 3.5
 """The pause before each cluster's loss. It is longer than a VM's start, and the clusters with the shorter waits come first."""
 PHASE_S = 1.0
@@ -56,16 +60,25 @@ def debian_conf(nodes: Sequence[Listed], **timers: Any) -> str:
 
 
 class Setting(NamedTuple):
-    """One row: corolistener's [fencing], and Pacemaker's corosync.conf."""
+    """One row: our timers of corosync, our [fencing] and the last release's, Pacemaker's corosync.conf, and the goal."""
 
+    timers: Mapping[str, int]
     fencing: Mapping[str, int]
+    released_fencing: Mapping[str, int]
     pacemaker_conf: Conf
+    goal: float
 
 
+def with_watchdog(timeout_ms: int) -> dict[str, int]:
+    """Return a [fencing] with this timeout. restart_ms must be less."""
+    return {"watchdog_timeout_ms": timeout_ms, "restart_ms": min(Timing().restart_ms, timeout_ms - 1000)}
+
+
+AS_SBD = with_watchdog(1000 * pacemaker.SBD_WATCHDOG_S)
 ROWS = {
-    "defaults": Setting({}, debian_conf),
-    # restart_ms must be less than the watchdog's timeout.
-    "equal timers": Setting({"watchdog_timeout_ms": 1000 * pacemaker.SBD_WATCHDOG_S, "restart_ms": 4000}, encrypted_conf),
+    "defaults": Setting(ORDINARY, with_watchdog(TIMERS["normal"].isolation_watchdog_ms), {}, debian_conf, 0.78),
+    "tuned": Setting(TUNED, with_watchdog(TIMERS["tuned"].isolation_watchdog_ms), {}, debian_conf, 0.5),
+    "equal timers": Setting(ORDINARY, AS_SBD, AS_SBD, encrypted_conf, 0.92),
 }
 
 
@@ -80,9 +93,9 @@ class Failover(NamedTuple):
 class WithWatchdogs(VmWorld):
     """corolistener with libvirt's hook and watchdogs. Every round has a new VM, which its next node must define."""
 
-    def __init__(self, release: Path | None, fencing: Mapping[str, int]) -> None:
+    def __init__(self, release: Path | None, fencing: Mapping[str, int], timers: Mapping[str, int]) -> None:
         more = {"conf": defaults.as_shipped(release or CHECKOUT), "dogs": True, "release": release}
-        super().__init__({**fencing, "agent": None}, hook=True, more=more | NO_SERVICE, **ORDINARY)
+        super().__init__({**fencing, "agent": None}, hook=True, more=more | NO_SERVICE, **timers)
         self.vm = ""
 
     def prepare(self) -> None:
@@ -157,8 +170,8 @@ def measure_row(row: str, rounds: int, progress: Progress) -> Iterator[Figure]:
     setting = ROWS[row]
     taken = []
     with (
-        WithWatchdogs(None, setting.fencing) as current,
-        WithWatchdogs(defaults.last_tree(), setting.fencing) as released,
+        WithWatchdogs(None, setting.fencing, setting.timers) as current,
+        WithWatchdogs(defaults.last_tree(), setting.released_fencing, ORDINARY) as released,
         WithSbd(more={"conf": setting.pacemaker_conf}, **ORDINARY) as theirs,
     ):
         worlds: Worlds = {OURS: current, RELEASED: released, PACEMAKER: theirs}
@@ -172,14 +185,14 @@ def measure_row(row: str, rounds: int, progress: Progress) -> Iterator[Figure]:
     proofs = {name: [(each[name].proven - each[name].lost) / MS for each in taken] for name in worlds}
     yield from each_of(f"{RUNS}, {row}", "ms", runs)
     for ratio in against(PACEMAKER, f"{RUNS}, {row}", runs):
-        yield replace(ratio, median=GOAL)
+        yield replace(ratio, median=setting.goal)
     yield from against(RELEASED, f"{RUNS}, {row}", runs)
     yield from each_of(f"{PROOF}, {row}", "ms", proofs)
     yield Figure(f"starts at the same time as another cluster's, {row}", "times", tuple(map(overlaps, taken)))
 
 
 def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure both rows."""
+    """Measure all rows."""
     for tree in (CHECKOUT, defaults.last_tree()):
         compileall.compile_dir(tree / "corolistener", quiet=1)  # as the package does
     for row in ROWS:

@@ -19,7 +19,7 @@ from corolistener.core.model.config import Timing
 
 ORDINARY = {"token": 1000, "coefficient": 0}
 PROFILES = {"token 1000": ORDINARY, "tuned": TUNED}
-REACH_S = {"token 1000": 4.5, "tuned": 1.0}
+REACH_S = {"token 1000": 4.5, "tuned": 1.5}
 ROUNDS = 5
 MANY = 30
 IDLE_VMS = 100
