@@ -70,7 +70,7 @@ def test_a_lab_with_vms(lab):
 
 def test_seed_conf_and_two_labs_refused(lab):
     assert "quorate 2 4 8" in lab("up", "--no-daemon", "--seed-conf", "--tuned")
-    assert "token: 80" in lab("exec", "4", "cat", "/etc/corosync/corosync.conf")
+    assert "token: 250" in lab("exec", "4", "cat", "/etc/corosync/corosync.conf")
     assert lab("up", "--no-daemon", code=1).startswith("lab: a lab is up already")
     assert lab("cut", "5", code=1) == "lab: there is no node 5; there are 2 4 8\n"
     lab("kill", "8")

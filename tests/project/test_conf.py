@@ -173,8 +173,8 @@ def test_a_first_file_has_the_examples_timers_on_every_link(example: str, links:
         ("link_mode: active", "", ""),
         ("link_mode: active|nodeid:", "|ring1_addr: LINK\nnodeid:", "up to 700 ms to switch to another link"),
         ("knet_ping_timeout: 500", "knet_ping_timeout: 300", "for link 0"),
-        ("join: 30", "join: 30\nconsensus: 40", "below the token's 80 ms"),
-        ("token_retransmit: 30", "", "too short for 4 retransmits"),
+        ("token: 250", "token: 250\nconsensus: 120", "below the token's 250 ms"),
+        ("token: 250", "token: 80", "too short for 4 retransmits"),
     ],
 )
 def test_edits_that_spoil_the_tuned_timers_are_reported(old: str, new: str, words: str) -> None:
@@ -190,7 +190,7 @@ def test_edits_that_spoil_the_tuned_timers_are_reported(old: str, new: str, word
 
 def test_the_tuned_example_has_the_timers_that_the_lab_measures_with() -> None:
     document = parse((CONF / "corosync.conf.tuned.example").read_bytes())
-    keys = {"token": "token", "coefficient": "token_coefficient", "retransmit": "token_retransmit", "join": "join"}
+    keys = {"token": "token", "coefficient": "token_coefficient"}
     keys |= {name: f"interface.{name}" for name in ("knet_ping_interval", "knet_ping_timeout")}
     found = {name: document.integer(f"totem.{key}") for name, key in keys.items()}
     assert found == TUNED

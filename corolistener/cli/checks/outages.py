@@ -17,17 +17,11 @@ from corolistener.settings.schema import Settings, Vms
 from corolistener.text.failover_time import describe_restart_time, format_seconds
 
 TOPIC = "outage"
-SHORT_MS = 10_000
+ISOLATION_WATCHDOG_MS = 7000
 GAIN = (
-    "with isolation, the VMs of a dead node restart after about 19 s, and no outage of the switch resets a node, if the NFS"
+    "with isolation, the VMs of a dead node restart after about 15 s, and no outage of the switch resets a node, if the NFS"
     " server suits it (FreeBSD and TrueNAS CORE do not):"
-    f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
-)
-AMPLE_MS = 8000
-"""A shorter watchdog leaves little or no reserve after the slowest isolation (core/vms/isolation/stages)."""
-TIGHT = (
-    f"with isolation_watchdog_ms below {AMPLE_MS}, an outage of the switch may reset a node, because an isolation can take more"
-    " than 5 s"
+    f" `corolistener settings set fencing.isolation_watchdog_ms={ISOLATION_WATCHDOG_MS}`"
 )
 COURTESY = "it keeps the locks of a silent client beyond its lock timeout, as Linux does since 5.19"
 JOB = "while libvirt cannot suspend a VM, as during an internal snapshot"
@@ -66,8 +60,6 @@ def _isolation_notes(found: Found) -> Iterator[Finding]:
     elif found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow":
         usual = format_seconds(settings.fencing.watchdog_timeout_ms)
         yield Finding(NOTE, TOPIC, f"this node's watchdog keeps its timeout of {usual}: {found.status['isolation']['why']}")
-    elif settings.fencing.isolation_watchdog_ms < AMPLE_MS:
-        yield Finding(NOTE, TOPIC, TIGHT)
 
 
 def effective_watchdog_ms(found: Found) -> int:

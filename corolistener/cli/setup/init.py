@@ -60,6 +60,8 @@ from corolistener.text.failover_time import describe_restart_time
 WATCHDOG = ("fencing", "watchdog_timeout_ms")
 ONE_LINK_MS = 120_000
 ISOLATION = ("fencing", "isolation_watchdog_ms")
+RESTART = ("fencing", "restart_ms")
+RESTART_MARGIN_MS = 1000
 
 
 def add_arguments(parser: Parser) -> None:
@@ -82,7 +84,7 @@ def run(args: argparse.Namespace) -> int:
     steps.require_corosync_version()
     wanted = _choose_watchdog_timeouts(init_options.read_or_prompt(args, found), found)
     former_cluster.refuse_if_listed(_shared_places(args, wanted, found), wanted.addresses[0])
-    example = Path(shipped_file_path(TIMERS[wanted.timers])).read_bytes()
+    example = Path(shipped_file_path(TIMERS[wanted.timers].example)).read_bytes()
     text = first_file(example, wanted.cluster, socket.gethostname(), wanted.addresses, str(conf), nodeid=1)
     if args.qdevice:
         if why := qdevice_client.why_unusable(args.qdevice, QNETD_PORT):
@@ -154,8 +156,17 @@ def _choose_watchdog_timeouts(wanted: Wanted, found: Settings) -> Wanted:
     if len(wanted.addresses) == 1 and shares_link_with_ring(shares, wanted.addresses[0]):
         settings[WATCHDOG] = ONE_LINK_MS
     if ".".join(ISOLATION) not in found.lines and suitable:
-        settings[ISOLATION] = outages.SHORT_MS
+        settings |= _isolation_settings(wanted, found)
     return wanted._replace(settings=settings)
+
+
+def _isolation_settings(wanted: Wanted, found: Settings) -> dict[tuple[str, str], int]:
+    """Return the profile's short timeout. It must outlast `restart_ms`, which is shortened unless the user has set it."""
+    short_ms = TIMERS[wanted.timers or "normal"].isolation_watchdog_ms
+    least_ms = found.fencing.restart_ms + RESTART_MARGIN_MS
+    if short_ms < least_ms and ".".join(RESTART) not in found.lines:
+        return {ISOLATION: short_ms, RESTART: short_ms - RESTART_MARGIN_MS}
+    return {ISOLATION: max(short_ms, least_ms)}
 
 
 def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
@@ -179,7 +190,7 @@ def _outage_plan_lines(wanted: Wanted, found: Settings, facts: Facts) -> list[st
     figures = outages.predict_endurance(settings, timing, able=not wanted.slow, qnetd=has_qnetd, pair=has_qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
-    if short_ms is not None and short_ms < timeout_ms and not has_qnetd:
+    if short_ms is not None and short_ms < timeout_ms and settings.disk.device is not None and not has_qnetd:
         usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []

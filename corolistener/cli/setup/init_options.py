@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from corolistener.cli.checks.outages import ISOLATION_WATCHDOG_MS
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, split_nonempty_list
 from corolistener.cli.setup import disk, mirroring, qdevice_client, steps
@@ -28,7 +29,18 @@ from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, means_no_value
 
-TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
+
+class Profile(NamedTuple):
+    """A value of `--timers`: the example with corosync's timers, and the watchdog's timeout for nodes that can isolate."""
+
+    example: str
+    isolation_watchdog_ms: int
+
+
+TIMERS = {
+    "normal": Profile("conf/corosync.conf.example", ISOLATION_WATCHDOG_MS),
+    "tuned": Profile("conf/corosync.conf.tuned.example", 5000),
+}
 CLUSTER = "VMmanager"
 BRIDGE = "vmbr0"
 MANAGER = "VMmanager's"
@@ -50,7 +62,7 @@ def add_arguments(parser: Parser) -> None:
         "--unit", help="the systemd unit that runs only on the master (default: VMmanager if it is installed, else 'none')"
     )
     service.add_argument("--hook", metavar="PROGRAM", help="a program that controls the service, instead of a unit")
-    timers = "tuned: detect a lost node in 0.2 s, not 2 s; see docs/guide/fencing.md#tuned-timers"
+    timers = "tuned: fail over sooner, with a network for corosync alone; see docs/guide/fencing.md#tuned-timers"
     parser.add_argument("--timers", choices=tuple(TIMERS), help=timers)
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")

@@ -94,7 +94,8 @@ def remove_rule(server: Server) -> None:
 def drop_packets_awaiting_arp() -> None:
     """Delete the unresolved neighbours. The kernel then drops their queues at once, and not only after its last ARP request.
 
-    Such an entry has no address to lose. A route lookup would not tell which next hop an earlier packet has taken.
+    A route lookup would not tell which next hop an earlier packet has taken. So all go, and another program's `connect` may
+    fail if it is resolving its peer just then.
     """
     with _translate_netlink_errors(), IPRoute() as routes:
         for each in list(routes.get_neighbours(family=socket.AF_INET, state=NUD_INCOMPLETE)):

@@ -8,7 +8,7 @@ from corolistener.sim.world.options import STORAGE
 from corolistener.sim.world.storage import Path
 
 DRAIN_MS = (100, 1, 4000)
-"""How long packets that had passed the routing may wait in the machine."""
+"""How long packets that had passed the routing may wait in the machine. Only a stuck device holds them for seconds."""
 CHECK_MS = 20
 
 

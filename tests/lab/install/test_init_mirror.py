@@ -75,7 +75,7 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
     assert n1.corosync_conf == DISTRIBUTIONS
 
     planned = said(n1, "init", "--dry-run", "--vms", "qemu:///system", "--mirror", "vg0", "--softdog")
-    assert "isolation_watchdog_ms 10000" in planned
+    assert "isolation_watchdog_ms 7000" in planned
     assert "network and storage together of any length" in planned
 
     text = said(n1, *INIT, "--mirror", "/dev/vg0")

@@ -31,7 +31,7 @@ n1# corolistener plan --lose n2
 vm   from  to  left there  because
 web  n2    n1  ... GiB     that node has the most free memory
 if n2 were lost, 1 of 1 VM would go to other nodes
-the VMs of a dead node fail over after 18.9 s...
+the VMs of a dead node fail over after 15.9 s...
 ```"""
 """What an operator looks at before planned work."""
 

@@ -23,7 +23,7 @@ class Recipe(Rack):
         self, package: Path | None = None, export: str = "rw,sync,no_root_squash", nodes: int = 2, nas: type[Nfs] = Nfs
     ) -> None:
         super().__init__("nfs4", nodes)
-        self.short_watchdog_ms = 10_000
+        self.short_watchdog_ms = 7000
         self._nas = nas
         self._package = package
         self._export = export

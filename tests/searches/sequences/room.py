@@ -270,10 +270,10 @@ def _set_up(cluster: str, timers: Timers, timing: str, options: str) -> list[str
         storage = f"mirrors resync=5s storage-timeout={timers.storage}s"
         return [
             f"nodes {nodes} no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",
-            f"vms watchdog=10s isolation=10s boots=never progress memory={HOST_GIB[2]}G {storage} {options}",
+            f"vms watchdog=10s isolation=7s boots=never progress memory={HOST_GIB[2]}G {storage} {options}",
         ]
     arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
-    means = {"agents": "agents", "isolating": "isolation=10s"}.get(cluster.partition("-")[2], "")
+    means = {"agents": "agents", "isolating": "isolation=7s"}.get(cluster.partition("-")[2], "")
     storage = f"locks={timers.lock}s storage-timeout={timers.storage}s disk-on-storage"
     return [
         f"nodes {hosts} disk arbiter {arbiter} no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",

@@ -33,7 +33,7 @@ from corolistener.core.vms.watchdog import feeding
 from corolistener.ids import Instant, Ticket
 
 AHEAD_MS = 8000
-"""An isolation begins this long before the reset. The kernel may need 4 s to drop the packets that wait for a neighbour."""
+"""An isolation begins this long before the reset. A queue of the network device may hold packets for seconds."""
 SUSPEND_MS = 1000
 """An ordinary suspension gets at least this time."""
 CHECK_MS = 500

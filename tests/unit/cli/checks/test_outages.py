@@ -67,13 +67,6 @@ def test_a_first_node_that_cannot_isolate_promises_no_end_of_locks(nas):
     assert "a survivor" not in told("slow")
 
 
-def test_the_price_of_the_shortest_watchdog_is_named(nas):
-    shortest = replace(SETTINGS, fencing=replace(SETTINGS.fencing, isolation_watchdog_ms=5000))
-    assert "an outage of the switch may reset a node" in told("ready", shortest)
-    assert outages.TIGHT not in told("slow", shortest)
-    assert outages.TIGHT not in told("ready")
-
-
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a port below 1024")
 @pytest.mark.parametrize(
     ("manner", "isolates", "why"),
@@ -91,3 +84,24 @@ def test_init_tries_the_server(typed, root, nas, monkeypatch, manner, isolates, 
     assert why in plan
     assert ("after 60 s at the earliest" if why else "a survivor then ends its locks") in plan
     assert not nas.clients
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a port below 1024")
+@pytest.mark.parametrize(
+    ("timers", "own", "short_ms", "restart_ms", "time"),
+    [
+        ("normal", "", 7000, None, "13.9 s"),
+        ("tuned", "", 5000, 4000, "8.6 s"),
+        ("tuned", "restart_ms = 8000", 9000, None, "12.6 s"),
+    ],
+)
+def test_init_fits_the_watchdog_to_the_profile(typed, root, nas, monkeypatch, timers, own, short_ms, restart_ms, time):
+    prepare(root, monkeypatch)
+    with open(root / "corolistener.toml", "a") as settings:
+        settings.write(f"[fencing]\n{own}\n")
+    (root / "disk").write_bytes(bytes(4 << 20))
+    words = ("--vms", "qemu:///system", "--shared-storage", "/srv/vms", "--disk", str(root / "disk"), "--force")
+    plan = typed("init", "--address", own_address(), *words, "--timers", timers, "--dry-run").out
+    assert f"isolation_watchdog_ms {short_ms}" in plan
+    assert ("restart_ms 4000" in plan) == bool(restart_ms)
+    assert f"after {time}" in plan
