@@ -1,4 +1,4 @@
-"""`vm migrate` of a small VM and a drain of ten, against the last release and plain `virsh migrate`.
+"""`vm migrate` of a small and of a large VM, and a drain of ten, against the last release and plain `virsh migrate`.
 
 Each cluster has three nodes with the default settings, and its own release's hook. n3 is in maintenance, so the VMs go back and
 forth between n1 and n2. The plain pair has no daemon and no hook, and one virsh after the other migrates its VMs. The three
@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from lab.cluster import Cluster
+from lab.hypervisor import domain_xml
 from lab.node import Node, daemon_argv
 from lab.vm_witness import VmWitness
+from lab.waiting import wait_for
 
 from bench import defaults
 from bench.figures import Figure
@@ -27,6 +29,10 @@ MANY = 10
 PLAIN = "plain libvirt"
 MIGRATE = "`vm migrate` of a small VM"
 DRAIN = f"a drain of {MANY} VMs"
+LARGE = "`vm migrate` with 1 GiB of touched memory"
+TOUCHES = "fb 31c0 8ed8 66bb00002000 6766ff03 6681c300100000 6681fb00002040 72ec f4 ebfd"
+"""A boot sector that changes each page of 1 GiB once, and then halts. It relies on QEMU without KVM."""
+TOUCHED_KIB = 1 << 20
 PAUSE = "the guest's pause in a migration"
 
 
@@ -54,6 +60,17 @@ class Pair:
             self.source.hypervisor.define(name)
             self.source.hypervisor.virsh("start", name)
             self.names.append(name)
+
+    def switch_to_large_vm(self) -> None:
+        """Start a VM, and wait until it has touched its memory. The earlier VMs stay where they are."""
+        hypervisor = self.source.hypervisor
+        self.names = ["large"]
+        self.cluster.storage.create_image("large")
+        sector = bytes.fromhex(TOUCHES).ljust(510, b"\0") + b"\x55\xaa"
+        self.cluster.storage.image("large").write_bytes(sector.ljust(1 << 20, b"\0"))
+        hypervisor.define("large", domain_xml("large", memory_mib=1040, kvm=False))
+        hypervisor.virsh("start", "large")
+        wait_for(lambda: int(hypervisor.virsh("dommemstat", "large").split()[-1]) > TOUCHED_KIB, "the guest is full", LIMIT_S)
 
     def migrate(self) -> None:
         """Migrate the only VM."""
@@ -88,6 +105,10 @@ class ManagedPair(Pair):
 
     def add_vms(self, count: int) -> None:
         self.names += self.world.populate(self.source, count)
+
+    def switch_to_large_vm(self) -> None:
+        super().switch_to_large_vm()
+        self.world.cared_for(*self.names)
 
     def migrate(self) -> None:
         run_own_command(self.source, "vm", "migrate", self.names[0], "--to", self.target.name)
@@ -168,9 +189,22 @@ def drains(pairs: Mapping[str, Pair], rounds: int, progress: Progress) -> Iterat
     yield from compare(DRAIN, taken, {PLAIN: 1.1})
 
 
+def large_migrations(pairs: Mapping[str, Pair], rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure the migration of a guest whose memory takes most of the time."""
+    taken: dict[str, list[float]] = {side: [] for side in pairs}
+    for pair in pairs.values():
+        pair.switch_to_large_vm()
+    for number in range(1, rounds + 1):
+        for side, pair in pairs.items():
+            taken[side].append(time_ms(pair, pair.migrate))
+            progress(f"large migration {number}/{rounds}, {side}: {taken[side][-1]:.0f} ms")
+    yield from compare(LARGE, taken, {PLAIN: 1.2})
+
+
 def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure migrations, and then drains."""
+    """Measure small migrations, drains, and large migrations."""
     with managed_pair() as current, managed_pair(defaults.last_tree()) as released, plain_pair() as plain:
         pairs = {OURS: current, RELEASED: released, PLAIN: plain}
         yield from migrations(pairs, rounds, progress)
         yield from drains(pairs, rounds, progress)
+        yield from large_migrations(pairs, rounds, progress)

@@ -30,7 +30,7 @@ IN_README = (
     *((AT_REST, what) for what in HEADLINES[AT_REST]),
 )
 DETAILS = ((AT_REST, f"{CPU}, of which corosync, {TEN_VMS}"), (AT_REST, f"{WAKE_UPS}, {TEN_VMS}"))
-MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migrations.PAUSE, migrations.DRAIN))
+MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migrations.PAUSE, migrations.LARGE, migrations.DRAIN))
 MOVERS = (OURS, migrations.PLAIN)
 WRITES = (("storage/mirror-writes", "time of a random write"),)
 DEVICES = ("mirror", "plain volume")
