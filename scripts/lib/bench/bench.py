@@ -47,6 +47,7 @@ from bench import (
     trials,
     vm_list,
     vms,
+    waits,
     xapi,
 )
 from bench.figures import Figure, notes, table
@@ -272,6 +273,11 @@ PARTS = {
     "vms/adoption": Part(
         "1,000 VMs of libvirt's test driver on three daemons",
         lambda b: adoption.figures(b.turns(adoption.ROUNDS), b.progress),
+        WITH_VMS,
+    ),
+    "vms/waits": Part(
+        "commands, requests and pages with 3 and with 300 VMs",
+        lambda b: waits.figures(b.turns(waits.ROUNDS), b.progress),
         WITH_VMS,
     ),
     "vms/list": Part(

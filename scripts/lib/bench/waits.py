@@ -1,0 +1,82 @@
+"""What an owner waits for with 3 and with 300 VMs: commands, the client library, and the web pages.
+
+Three real daemons have VMs of libvirt's test driver (lab/many_vms), so a start or a stop shows only the cluster's share. The
+command line has the layout of an installation. A request or a page is timed in a process that is already running.
+"""
+
+import json
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from lab.cluster import CHECKOUT
+from lab.many_vms import many_vms
+from lab.node import Node, daemon_argv
+from lab.waiting import wait_for
+
+from bench.commands import install_tree
+from bench.figures import Figure
+from bench.peers import Progress
+
+ROUNDS = 5
+SIZES = (3, 300)
+COMMANDS = (
+    "status",
+    "check",
+    "vm list",
+    "vm show vm1",
+    "plan --lose n2",
+    "drain n2 --dry-run",
+    "events",
+    "vm stop vm1 --force",
+    "vm start vm1",
+)
+REQUESTS = ("status", "vms", "events")
+ADDRESS = "127.0.0.1:8800"
+PAGES = ("/", "/vms", "/vm?name=vm1", "/plan?lose=2", "/events")
+TIMED = """
+import json, sys, time, urllib.request
+from corolistener import client
+
+def timed(call, *words):
+    began = time.perf_counter()
+    call(*words)
+    return (time.perf_counter() - began) * 1000
+
+address, requests, pages = json.loads(sys.argv[1])
+with client.connect() as cluster:
+    taken = {f"the request `{verb}`": timed(cluster.request, verb, {}) for verb in requests}
+for page in pages:
+    taken[f"the page {page}"] = timed(lambda: urllib.request.urlopen(f"http://{address}{page}").read())
+print(json.dumps(taken))
+"""
+
+
+def time_command_ms(node: Node, program: str, command: str) -> float:
+    """`check` exits with 1 for the findings that a lab always has."""
+    began = time.perf_counter()
+    node.run([program, *daemon_argv(*command.split())[1:]], check=command != "check")
+    return (time.perf_counter() - began) * 1000
+
+
+def time_round_ms(node: Node, program: str) -> dict[str, float]:
+    taken = {f"`{command}`": time_command_ms(node, program, command) for command in COMMANDS}
+    return taken | json.loads(node.run([sys.executable, "-c", TIMED, json.dumps([ADDRESS, REQUESTS, PAGES])]).stdout)
+
+
+def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure both sizes. The first round does not count, because it reads from the disk."""
+    with tempfile.TemporaryDirectory(dir=CHECKOUT / ".venv") as place:
+        program = install_tree(CHECKOUT, Path(place, "ours"))
+        for count in SIZES:
+            progress(f"{count} VMs")
+            with many_vms(count) as vms:
+                vms.adopt()
+                node = vms.cluster.nodes[0]
+                node.start("web", daemon_argv("web", "--listen", ADDRESS))
+                wait_for(lambda node=node: ADDRESS in node.run(["ss", "-Hltn"]).stdout, "the pages are served")
+                taken = [time_round_ms(node, program) for _ in range(1 + rounds)][1:]
+            for name in taken[0]:
+                yield Figure(f"{name}, {count} VMs", "ms", tuple(each[name] for each in taken))
