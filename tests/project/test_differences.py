@@ -37,7 +37,7 @@ def ring_values(text):
 
 
 def of_corosync():
-    usual = ring_values((TESTS.parent / init_options.TIMERS["normal"]).read_text())
+    usual = ring_values((TESTS.parent / init_options.TIMERS["normal"].example).read_text())
     files = [texts.plain_conf([], **timers) for timers in ({}, stories.CALM, stories.QUICK, vm_stories.TIMERS)]
     return {path for file in files for path, _ in ring_values(file) ^ usual}
 

@@ -225,7 +225,7 @@ def _run_in_existing_cluster(args: argparse.Namespace, found: Settings, present:
         raise RequestRefused("exists", f"{why}: while it holds none, change mirror_group in {steps.settings_file(args)}")
     for_mirrors = mirroring.needed_shared_settings(args, found, added if alone else {})
     repeated.warn_of_ignored_options(args, found, present, added | for_mirrors)
-    wanted = Wanted(present.cluster_name, present.nodes[0].addresses, "", for_mirrors)
+    wanted = Wanted(present.cluster_name, present.nodes[0].addresses, repeated.profile_in_force(present), for_mirrors)
     if added and alone:
         places = _shared_places(args, wanted._replace(settings=added), found)
         former_cluster.refuse_if_listed(places, wanted.addresses[0], "corolistener leave --forget")

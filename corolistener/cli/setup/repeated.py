@@ -27,10 +27,8 @@ def warn_of_ignored_options(
         if key not in added:
             mend = f"`corolistener settings set {'.'.join(key)}=VALUE` changes that"
             complain(f"{option} is not applied, because the cluster exists and has {present}: {mend}")
-    if args.timers:
-        example = read_facts(parse(Path(shipped_file_path(TIMERS[args.timers])).read_bytes()))
-        if example.effective_token_ms != facts.effective_token_ms:
-            complain("--timers is not applied, because the cluster exists: see docs/guide/fencing.md#tuned-timers")
+    if args.timers and args.timers != profile_in_force(facts):
+        complain("--timers is not applied, because the cluster exists: see docs/guide/fencing.md#tuned-timers")
     if args.qdevice and not facts.qdevice:
         mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
         complain(f"--qdevice is not applied, because the cluster exists: {mend}")
@@ -77,3 +75,12 @@ def _differing_options(args: argparse.Namespace, found: Settings) -> Iterator[tu
         present = str(value or NONE)
         if given is not None and present not in (given or NONE, f"{given}.service"):
             yield option, key, present
+
+
+def profile_in_force(facts: Facts) -> str:
+    """Return the value of `--timers` whose token the cluster has, or ''."""
+    for name, profile in TIMERS.items():
+        example = read_facts(parse(Path(shipped_file_path(profile.example)).read_bytes()))
+        if example.effective_token_ms == facts.effective_token_ms:
+            return name
+    return ""

@@ -160,7 +160,7 @@ class DeviceFile:
             raise self._to_effect_error("shorten", error) from error
 
     def set_timeout_at_most(self, timeout_ms: int) -> int:
-        """Set the longest timeout up to this one that the device has. Return the timeout. Raises EffectError.
+        """Set the longest timeout up to this one that the device has, or else its shortest. Return it. Raises EffectError.
 
         A driver refuses what is out of its range, or rounds it. A device with a fixed timeout keeps that. Only a timeout
         that is accepted feeds the device, so attempts that fail cannot put a reset off.
@@ -168,11 +168,16 @@ class DeviceFile:
         try:
             if self._ipmi:
                 return self._retime_bmc(timeout_ms // 1000)
-            for seconds in range(timeout_ms // 1000 // self._rounds, 0, -1):
+            wanted_s = timeout_ms // 1000 // self._rounds
+            for seconds in range(wanted_s, 0, -1):
                 with contextlib.suppress(OSError):
                     self._set_timeout(seconds)
                     if self._longest_time_to_reset_ms() <= timeout_ms:
-                        break
+                        return self._longest_time_to_reset_ms()
+            for seconds in range(wanted_s + 1, self._longest_time_to_reset_ms() // 1000 // self._rounds):
+                with contextlib.suppress(OSError):
+                    self._set_timeout(seconds)
+                    break
             return self._longest_time_to_reset_ms()
         except OSError as error:
             raise self._to_effect_error("retime", error) from error

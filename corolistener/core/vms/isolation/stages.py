@@ -33,9 +33,11 @@ from corolistener.core.vms.watchdog import feeding
 from corolistener.ids import Instant, Ticket
 
 AHEAD_MS = 8000
-"""An isolation begins this long before the reset. A queue of the network device may hold packets for seconds."""
-SUSPEND_MS = 1000
-"""An ordinary suspension gets at least this time."""
+"""With a long timeout, an isolation begins this long before the reset."""
+SUSPEND_MS = 2000
+"""An ordinary suspension gets this time first, if that leaves ISOLATE_MS. A network device may hold packets for seconds."""
+ISOLATE_MS = 5000
+SUSPEND_LEAST_MS = 1000
 CHECK_MS = 500
 
 
@@ -82,7 +84,9 @@ def _begin_isolation_if_due(s: VmsScope, config: IsolationConfig, now: Instant) 
 
 
 def _isolation_begins_at(s: VmsScope, config: IsolationConfig, since: Instant) -> Instant:
-    return Instant(since + max(SUSPEND_MS, s.watchdog.timeout_ms // config.rounds - AHEAD_MS))
+    timeout_ms = s.watchdog.timeout_ms // config.rounds
+    suspend_ms = max(SUSPEND_LEAST_MS, min(SUSPEND_MS, timeout_ms - ISOLATE_MS))
+    return Instant(since + max(suspend_ms, timeout_ms - AHEAD_MS))
 
 
 def _can_isolate(s: VmsScope, config: IsolationConfig) -> bool:

@@ -145,6 +145,13 @@ def test_a_port_that_another_program_has(typed: Type, root: Path) -> None:
     assert contents(root) == before
 
 
+def test_other_timers_are_not_applied_to_an_existing_cluster(typed: Type, daemon: Told) -> None:
+    daemon.reply, daemon.answer = status(1, master=1), token
+    assert typed("init", "--address", own_address(), "--timers", "tuned").status == 0
+    assert typed("init", "--timers", "tuned").err == ""
+    assert "--timers is not applied" in typed("init", "--timers", "normal").err
+
+
 def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path) -> None:
     before = contents(root)
     got = typed("init", "--dry-run", "--name", "lab", "--address", own_address(), "--timers", "tuned")

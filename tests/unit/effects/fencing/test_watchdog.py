@@ -133,11 +133,17 @@ def test_it_does_not_wake_with_a_longer_timeout_than_was_announced() -> None:
 
 
 @pytest.mark.parametrize(
-    ("takes", "has_s"),
-    [(lambda s: s, 60), (lambda s: s if s <= 31 else 0, 31), (lambda s: -(-s // 8) * 8, 56), (lambda s: 0, 10)],
+    ("takes", "asked_s", "has_s"),
+    [
+        (lambda s: s, 60, 60),
+        (lambda s: s if s <= 31 else 0, 60, 31),
+        (lambda s: -(-s // 8) * 8, 60, 56),
+        (lambda s: 0, 60, 10),
+        (lambda s: s if s >= 8 else 0, 5, 8),
+    ],
 )
-def test_a_new_timeout_is_the_longest_that_the_device_has(takes, has_s: int, monkeypatch) -> None:
-    """The driver accepts all, has a limit, rounds up, or has a fixed timeout. The new timeout outlasts a rest."""
+def test_a_new_timeout_is_the_longest_that_the_device_has(takes, asked_s: int, has_s: int, monkeypatch) -> None:
+    """The driver accepts all, has a limit, rounds up, has a fixed timeout, or a minimum. The new timeout outlasts a rest."""
     timeout_s = 10
 
     def ioctl(_: int, request: int, argument: bytes) -> bytes:
@@ -153,7 +159,7 @@ def test_a_new_timeout_is_the_longest_that_the_device_has(takes, has_s: int, mon
     async def story() -> None:
         dog = Watchdog(Mode.REQUIRED, DeviceFile(os.devnull), 10_000)
         await dog.open()
-        assert dict((await dog.perform(replace(FEED, timeout_ms=60_000))).facts)["timeout_ms"] == str(has_s * 1000)
+        assert dict((await dog.perform(replace(FEED, timeout_ms=asked_s * 1000))).facts)["timeout_ms"] == str(has_s * 1000)
         for action in (REST, WAKE, DISARM):
             await dog.perform(action)
 
