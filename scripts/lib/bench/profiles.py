@@ -5,6 +5,8 @@ Harm is a reset of a host, or a boot of the guest. The hosts' processors are bus
 
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
 
 from lab.rack.computer import RING
 from lab.rack.nfs_story import Before, cut_all
@@ -23,8 +25,8 @@ OUTAGE_S = 25
 class Profiled(Recipe):
     """`init` gets the option `--timers`."""
 
-    def __init__(self, profile: str) -> None:
-        super().__init__()
+    def __init__(self, profile: str, package: Path) -> None:
+        super().__init__(package)
         self.profile = profile
         self.short_watchdog_ms = TIMERS[profile].isolation_watchdog_ms
 
@@ -79,7 +81,7 @@ def reserve_s(rack: Recipe, before: Before) -> float:
 
 def figures(profile: str, rounds: int, load_s: float, progress: Callable[[str], None]) -> Iterator[Figure]:
     """Play one period of load, and each outage and a power loss `rounds` times."""
-    with Profiled(profile) as rack:
+    with storage.with_package(partial(Profiled, profile)) as rack:
         rack.found()
         loaded = play(rack, lambda rack: full_load(rack, load_s))
         yield Figure(f"harm in {load_s:g} s of full load", "times", (harm(loaded),), most=0)
@@ -90,8 +92,8 @@ def figures(profile: str, rounds: int, load_s: float, progress: Callable[[str], 
             reserves.append(reserve_s(rack, before))
             nas.append(harm(play(rack, nas_outage)))
             progress(f"{profile} {number}/{rounds}: harm {switch[-1]} and {nas[-1]}, reserve {reserves[-1]:.1f} s")
+        yield Figure("harm in an outage of the switch", "times", tuple(switch), most=0)
+        yield Figure("isolated → the watchdog's timeout", "s", tuple(reserves))
+        yield Figure("harm in an outage of the NAS", "times", tuple(nas), most=0)
         taken = [storage.failover(rack, again=number < rounds) for number in range(1, rounds + 1)]
-    yield Figure("harm in an outage of the switch", "times", tuple(switch), most=0)
-    yield Figure("isolated → the watchdog's timeout", "s", tuple(reserves))
-    yield Figure("harm in an outage of the NAS", "times", tuple(nas), most=0)
     yield Figure("power loss → proof", "s", tuple(each.proof - each.lost for each in taken))

@@ -1,11 +1,15 @@
 """The failover of a VM on real storage: from the power loss of its node until the storage has a write of its next boot."""
 
+import tempfile
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from itertools import pairwise
+from pathlib import Path
 from typing import NamedTuple
 
+from lab import packages
 from lab.rack.computer import Computer
 from lab.rack.rack import Rack
 from lab.rack.recipe import Recipe
@@ -32,6 +36,13 @@ class Failover(NamedTuple):
     proof: float
     lock: float
     start: float
+
+
+@contextmanager
+def with_package(make: Callable[[Path], Recipe]) -> Iterator[Recipe]:
+    """Yield a recipe's rack with the checkout's package. AppArmor would deny libvirt's hook a Python outside /usr."""
+    with tempfile.TemporaryDirectory() as directory, make(packages.build(Path(directory))) as rack:
+        yield rack
 
 
 def logged(node: Computer, code: str, since: float) -> float:
@@ -72,7 +83,7 @@ def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator
     """Measure the steps of a failover on one of KINDS, and the time until QEMU's launch."""
     taken = []
     progress(f"{KINDS[kind]}: the rack boots")
-    with Recipe() if kind == "readme" else Rack(kind) as rack:
+    with with_package(Recipe) if kind == "readme" else Rack(kind) as rack:
         rack.found()
         for number in range(1, rounds + 1):
             moments = failover(rack, again=number < rounds)
