@@ -53,6 +53,7 @@ from bench import (
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
+from corolistener.cli.setup.init_options import TIMERS
 
 STOPWATCH = Path(__file__).with_name("stopwatch.py")
 ROUNDS = {"takeover": 30, "stop": 15, "list": 40}
@@ -310,7 +311,7 @@ PARTS = {
             partial(profiled, profile),
             (rack.cannot,),
         )
-        for profile in profiles.TIMERS
+        for profile in TIMERS
     },
     "storage/mirror-writes": Part(
         "writes to a mirror, against a hand-made DRBD and a plain volume",

@@ -16,7 +16,6 @@ from lab.rack.scribe import BOOTED, Scribe
 
 from bench import storage
 from bench.figures import Figure
-from bench.storage import with_package
 
 ROUNDS = 3
 STALL_S = 6
@@ -65,7 +64,7 @@ def failover(rack: MirrorRecipe) -> Failover:
 def with_third_node(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
     """Measure the README's mirrored cluster. The hosts lose their power in turn."""
     taken = []
-    with with_package(ThirdNodeRecipe) as rack:
+    with storage.with_package(ThirdNodeRecipe) as rack:
         rack.found()
         for _ in range(rounds):
             taken.append(failover(rack))
@@ -100,7 +99,7 @@ def percent_at_rest(node: Computer) -> float:
 
 def figures(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
     """Let one pair with qnetd fail over from a share without locks, and then from a mirror."""
-    with with_package(MirrorRecipe) as rack:
+    with storage.with_package(MirrorRecipe) as rack:
         rack.form()
         plain = without_mirrors(rack, rounds)
         progress(f"without mirrors: {plain}")

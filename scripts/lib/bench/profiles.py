@@ -15,7 +15,6 @@ from lab.rack.recipe import Recipe
 
 from bench import busy, storage
 from bench.figures import Figure
-from corolistener.cli.setup.init_options import TIMERS
 from corolistener.core.model.config import Timing
 
 OUTAGE_S = 25
@@ -28,7 +27,6 @@ class Profiled(Recipe):
     def __init__(self, profile: str, package: Path) -> None:
         super().__init__(package)
         self.profile = profile
-        self.short_watchdog_ms = TIMERS[profile].isolation_watchdog_ms
 
     def command(self, beginning: str) -> str:
         return super().command(beginning).replace("corolistener init", f"corolistener init --timers {self.profile}")

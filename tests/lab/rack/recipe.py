@@ -14,6 +14,8 @@ from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
 
 SHARE = "/srv/vms"
+SHORT_MOST_MS = 10_000
+"""The short timeout depends on the profile, on the release that has made the cluster, and on a heartbeat disk."""
 
 
 class Recipe(Rack):
@@ -23,7 +25,7 @@ class Recipe(Rack):
         self, package: Path | None = None, export: str = "rw,sync,no_root_squash", nodes: int = 2, nas: type[Nfs] = Nfs
     ) -> None:
         super().__init__("nfs4", nodes)
-        self.short_watchdog_ms = 7000
+        self.short_watchdog_ms = 0
         self._nas = nas
         self._package = package
         self._export = export
@@ -104,13 +106,15 @@ class Recipe(Rack):
         return self.nodes
 
     def await_short_watchdogs(self) -> None:
-        """Wait until every host has verified that it can isolate, and a pair has its arbiter."""
+        """Wait until every host has verified that it can isolate, and a pair has its arbiter. Sets `short_watchdog_ms`."""
         names = {node.name for node in self.with_vms()}
 
         def ready() -> bool:
             status = self.ask("status")
             timeouts = {node["watchdog_ms"] for node in status.get("nodes", []) if node["name"] in names}
-            return timeouts == {self.short_watchdog_ms} and status.get("arbiter", {}).get("state", "ready") == "ready"
+            self.short_watchdog_ms = max(timeouts, default=0)
+            is_short = len(timeouts) == 1 and 0 < self.short_watchdog_ms <= SHORT_MOST_MS
+            return is_short and status.get("arbiter", {}).get("state", "ready") == "ready"
 
         self.wait_for(ready, "the watchdogs have the short timeout")
 
