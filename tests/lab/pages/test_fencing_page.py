@@ -32,7 +32,7 @@ def test_the_page(machine_can):
         n1, n2 = made.cluster.nodes
         (plan,) = manual.steps("fencing", "Choose the means")
         typist.repeat(plan)
-        outages, longer = manual.steps("fencing", "Timers")
+        outages, longer, tuned = manual.steps("fencing", "Timers")
         typist.repeat(outages)
 
         fence, confirm = manual.steps("fencing", "Fence a node by hand")
@@ -55,6 +55,7 @@ def test_the_page(machine_can):
         typist.play("fencing", "The drill")
 
         typist.play("fencing", "Isolation")
+        typist.type(tuned)
         typist.play("fencing", "The VM witness")
         driver, _, check, softdog = manual.steps("fencing", "Watchdogs")
         for step in (check, driver, softdog, longer):
