@@ -34,7 +34,8 @@ COMMANDS = (
     "vm start vm1",
 )
 REQUESTS = ("status", "vms", "events")
-ADDRESS = "127.0.0.1:8800"
+PORT = "8800"
+ADDRESS = f"127.0.0.1:{PORT}"
 PAGES = ("/", "/vms", "/vm?name=vm1", "/plan?lose=2", "/events")
 TIMED = """
 import json, sys, time, urllib.request
@@ -75,7 +76,7 @@ def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
             with many_vms(count) as vms:
                 vms.adopt()
                 node = vms.cluster.nodes[0]
-                node.start("web", daemon_argv("web", "--listen", ADDRESS))
+                node.start("web", daemon_argv("web", "--port", PORT))
                 wait_for(lambda node=node: ADDRESS in node.run(["ss", "-Hltn"]).stdout, "the pages are served")
                 taken = [time_round_ms(node, program) for _ in range(1 + rounds)][1:]
             for name in taken[0]:
