@@ -22,17 +22,8 @@ from bench.peers import Progress
 
 ROUNDS = 5
 SIZES = (3, 300)
-COMMANDS = (
-    "status",
-    "check",
-    "vm list",
-    "vm show vm1",
-    "plan --lose n2",
-    "drain n2 --dry-run",
-    "events",
-    "vm stop vm1 --force",
-    "vm start vm1",
-)
+VERDICTS = ("check", "plan --lose n2", "drain n2 --dry-run")
+COMMANDS = ("status", *VERDICTS, "vm list", "vm show vm1", "events", "vm stop vm1 --force", "vm start vm1")
 REQUESTS = ("status", "vms", "events")
 PORT = "8800"
 ADDRESS = f"127.0.0.1:{PORT}"
@@ -56,9 +47,9 @@ print(json.dumps(taken))
 
 
 def time_command_ms(node: Node, program: str, command: str) -> float:
-    """`check` exits with 1 for the findings that a lab always has."""
+    """A verdict exits with 1, because these nodes have no watchdog, and their VMs cannot migrate."""
     began = time.perf_counter()
-    node.run([program, *daemon_argv(*command.split())[1:]], check=command != "check")
+    node.run([program, *daemon_argv(*command.split())[1:]], check=command not in VERDICTS)
     return (time.perf_counter() - began) * 1000
 
 
