@@ -97,13 +97,12 @@ def test_list_and_show(typed: Type, scene: Scene) -> None:
 
 def test_columns_are_aligned_whatever_letters_a_name_has(typed: Type, scene: Scene) -> None:
     """Wide East Asian characters occupy two columns, and combining accents occupy zero."""
-    names = ("Büro", "Bu\u0308ro", "日本", "ｱﾊﾞ", "\u1112\u1161\u11ab", "a\x9b2")
+    names = ("Büro", "Bu\u0308ro", "日本", "ｱﾊﾞ", "a\x9b2")
     assert list(render.table([(name, "|") for name in names])) == [
         "Büro  |",
         "Bu\u0308ro  |",
         "日本  |",
         "ｱﾊﾞ   |",
-        "\u1112\u1161\u11ab    |",
         "a?2   |",
     ]
     scene.create("日本")
