@@ -38,6 +38,7 @@ TIMERS = {
     "beat_ms": 3000,
     "stale_ms": 60000,
     "check_interval_s": 120,
+    "self_check_s": 0,
     "storage_timeout_s": 0,
 }
 SLOW = (
