@@ -15,8 +15,8 @@ for _ in range(600):
         with contextlib.suppress(OSError):
             if os.readlink(f"/proc/{sys.argv[1]}/fd/{name}").startswith("/dev/watchdog"):
                 with Process(int(sys.argv[1])) as daemon, open(daemon.copy_descriptor(int(name)), "wb") as device:
-                    if fcntl.ioctl(device, WDIOC_GETTIMEOUT, NUMBER.pack(0)) == NUMBER.pack(10):
-                        fcntl.ioctl(device, WDIOC_SETTIMEOUT, NUMBER.pack(20))
+                    if fcntl.ioctl(device, WDIOC_GETTIMEOUT, NUMBER.pack(0)) == NUMBER.pack(int(sys.argv[2])):
+                        fcntl.ioctl(device, WDIOC_SETTIMEOUT, NUMBER.pack(2 * int(sys.argv[2])))
     time.sleep(0.5)
 """
 """Lets the device take twice the time that the daemon has read from it, as Intel's does."""
@@ -48,7 +48,8 @@ def test_a_late_watchdog_is_no_proof(recipe):
     before = Before(recipe)
     (other,) = before.others
     other.write("/root/late.py", LATE)
-    other.sh(f"systemd-run -u late {CHECKOUT}/.venv/bin/python /root/late.py $(systemctl show -P MainPID corolistener)")
+    arguments = f"$(systemctl show -P MainPID corolistener) {recipe.short_watchdog_ms // 1000}"
+    other.sh(f"systemd-run -u late {CHECKOUT}/.venv/bin/python /root/late.py {arguments}")
     assert drill(other, before.holder) == {"watchdog": False}
     assert {"drill-failed", "failover-blocked"} <= problems(before.holder)
     other.sh("systemctl stop late")
