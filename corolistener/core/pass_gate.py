@@ -50,6 +50,7 @@ from corolistener.core.protocol.messages import (
 )
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
+from corolistener.core.vms.failures import LABELS_MOST
 from corolistener.ids import Instant
 
 INTERVAL_MOST_MS = 50
@@ -166,5 +167,6 @@ def pass_interval_ms(s: State) -> int:
 def _adopts_many(s: State) -> bool:
     """Return whether many running instances wait for their adoption, or for the label that ends it, and both can come."""
     unlabelled = (each for each in s.instances.vms.values() if not each.generation and each.state is VmState.RUNNING)
-    waiting = [each for each in unlabelled if not (each.unmanaged or each.foreign or each.failures.attempts)]
+    managed = (each for each in unlabelled if not (each.unmanaged or each.foreign))
+    waiting = [each for each in managed if not each.failures.attempts and each.failures.marks < LABELS_MOST]
     return len(waiting) > ADOPTIONS_FEW and s.replica.ledger.panic is None

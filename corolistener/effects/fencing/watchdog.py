@@ -100,7 +100,7 @@ class Device(Protocol):
         """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
 
     def set_timeout_at_most(self, timeout_ms: int) -> int:
-        """Set the longest timeout up to this one that the device has, or else its shortest. Feed it, and return that."""
+        """Set the longest timeout up to this one that the device has, or else its shortest. Return it. A change feeds."""
 
     def stop(self) -> None:
         """Stop the device. Raises EffectError if it cannot be stopped."""

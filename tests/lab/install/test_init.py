@@ -183,7 +183,7 @@ def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
 
     code, said = on_terminal(node, answers + "\n", "init", "--timeout", "0")
     assert code == EX_NOT_YET, said
-    assert all(each in node.corosync_conf for each in ("cluster_name: asked", f"ring0_addr: {node.address}", "token: 80"))
+    assert all(each in node.corosync_conf for each in ("cluster_name: asked", f"ring0_addr: {node.address}", "token: 250"))
     assert all(
         each in node.cli("settings", "show").stdout for each in (f'ip = "{CLOUD_IP}"', 'unit = "systemd-timedated.service"')
     )

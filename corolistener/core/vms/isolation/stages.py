@@ -35,9 +35,10 @@ from corolistener.ids import Instant, Ticket
 AHEAD_MS = 8000
 """With a long timeout, an isolation begins this long before the reset."""
 SUSPEND_MS = 2000
-"""An ordinary suspension gets this time first, if that leaves ISOLATE_MS. A network device may hold packets for seconds."""
-ISOLATE_MS = 5000
+"""An ordinary suspension gets this time first, if that leaves ISOLATE_MS, and at least SUSPEND_LEAST_MS."""
 SUSPEND_LEAST_MS = 1000
+ISOLATE_MS = 5000
+"""A network device may hold packets for seconds."""
 CHECK_MS = 500
 
 
