@@ -65,7 +65,8 @@ def change_address(rack: Recipe, address: str) -> None:
 def test_a_new_address_and_a_new_nas_lose_no_write_and_reset_no_host(recipe: Recipe) -> None:
     """It leaves the rack without its own NAS, so it must be the last test of the shared rack."""
     new = SecondNas(recipe.lab)
-    recipe.move_vm_to(recipe.nodes[0])
+    for node in reversed(recipe.nodes):  # an operator's move ends the VM's return from an earlier test's drain
+        recipe.move_vm_to(node)
     address = f"{RING.prefix}.{new.server.number + 1}"
     change_address(recipe, address)
     new.start()
