@@ -188,6 +188,7 @@ def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
             node.power_on()
             node.start_all(pull=False)
         made.runs_on("web", n2)
+        one_ledger(made)
         assert listed(n3) == {"web": 2}
         assert [each["id"] for each in json.loads(n1.cli("node", "list", "--json").stdout) if each["maintenance"]] == [3]
         assert not [line for node in made.cluster.nodes for line in noted(node, "ledger-damaged")]

@@ -1,6 +1,7 @@
 """Migrations that a user begins through libvirt."""
 
 import itertools
+import time
 
 import pytest
 from unit.effects.vm.drivers.test_qemu_tls import certify
@@ -63,6 +64,7 @@ def test_the_options_of_all_clients(made):
         assert "takes no VMs" in refusal(n2, n1, "", "app")
     finally:
         n1.cli("maintenance", "n1", "off")
+    time.sleep(2)  # until the source no longer reports the refused job, which the master would take for the new one
     migrate_as_cockpit_does(n2, "app")
     assert_ends_on(made, "app", [n3], boots=1)
 
