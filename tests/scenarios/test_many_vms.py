@@ -170,6 +170,17 @@ def test_only_a_large_adoption_has_fewer_passes():
     assert {each.generation for each in s.instances.vms.values()} == {1}
 
 
+@pytest.mark.parametrize("counter", ["attempts", "marks"])
+def test_instances_whose_labels_fail_are_no_adoption(counter):
+    s = state(crowded(3 * (pass_gate.ADOPTIONS_FEW + 1)), N2)
+    for instance in s.instances.vms.values():
+        instance.generation = 0
+    assert pass_gate.pass_interval_ms(s) == pass_gate.ADOPTION_INTERVAL_MS
+    for instance in s.instances.vms.values():
+        setattr(instance.failures, counter, pass_gate.LABELS_MOST)
+    assert pass_gate.pass_interval_ms(s) <= pass_gate.INTERVAL_MOST_MS
+
+
 @pytest.mark.long
 def test_a_node_that_was_away_asks_for_many_definitions_without_pauses() -> None:
     made = swarm.booted(3)

@@ -1,12 +1,11 @@
 """Migrations that a user begins through libvirt."""
 
 import itertools
-import time
 
 import pytest
 from unit.effects.vm.drivers.test_qemu_tls import certify
 
-from lab.machine import SHARED
+from lab.machine import SHARED, LabError
 from lab.stories import assert_refused, noted
 from lab.vm_stories import vms
 from lab.vms.common import (
@@ -64,8 +63,13 @@ def test_the_options_of_all_clients(made):
         assert "takes no VMs" in refusal(n2, n1, "", "app")
     finally:
         n1.cli("maintenance", "n1", "off")
-    time.sleep(2)  # until the source no longer reports the refused job, which the master would take for the new one
-    migrate_as_cockpit_does(n2, "app")
+    try:
+        migrate_as_cockpit_does(n2, "app")
+    except LabError as error:  # the master took the refused job for this one; limits.md says to repeat the command
+        if "it was interrupted" not in str(error):
+            raise
+        wait_for(lambda: any(noted(node, "vm-not-moved", vm="app") for node in made.on), "the move has ended")
+        migrate_as_cockpit_does(n2, "app")
     assert_ends_on(made, "app", [n3], boots=1)
 
     start_on_n2(made, "passing", transient=True)
