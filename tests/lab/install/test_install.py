@@ -288,8 +288,9 @@ def test_cman_tool_changes_votes_and_membership(trio: list[Host]) -> None:
     third.run([tool, "join", "-w"])
     await_status("Nodes: 3")
 
+    killed = pid(second, "corosync")
     first.run([tool, "kill", "-n", second.name])
-    wait_for(lambda: count_members(first) == 2, "the node has left", every=0.5)
+    wait_for(lambda: pid(second, "corosync") not in ("0", killed), "systemd has replaced the killed corosync")
     second.run([tool, "join", "-w"])
     await_status("Nodes: 3")
     first.run([tool, "votes", "-v", "1"])

@@ -4,6 +4,8 @@ The emulated host boots the rack's disk, and plays lab.rack.kvm_host.
 """
 
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -12,6 +14,7 @@ from lab.machine import CHECKOUT
 from lab.rack.computer import DISK
 
 KERNEL = CHECKOUT / ".host/kvm"
+PYTHON = Path(sys.base_prefix).resolve()
 LIMIT_S = 1500
 INIT = f"""#!/bin/busybox sh
 set -e
@@ -21,6 +24,10 @@ busybox modprobe -a virtio_pci virtio_blk 9pnet_virtio 9p crc32c_generic ext4 kv
 busybox mount -t ext4 /dev/vda /host
 busybox mkdir -p '/host{CHECKOUT}'
 busybox mount -t 9p -o ro,trans=virtio,msize=131072,cache=loose checkout '/host{CHECKOUT}'
+if [ '{PYTHON}' != /usr ]; then
+    busybox mkdir -p '/host{PYTHON}'
+    busybox mount -t 9p -o ro,trans=virtio,msize=131072,cache=loose python '/host{PYTHON}'
+fi
 busybox cat >/host/etc/systemd/system/story.service <<END
 [Unit]
 Wants=dbus.service
@@ -47,6 +54,7 @@ def test_an_isolation_freezes_and_thaws_a_vm_of_kvm(tmp_path):
         *("-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", f"file:{console}"),
         *("-drive", f"file={DISK},format=raw,if=virtio,snapshot=on,file.locking=off"),
         *("-virtfs", f"local,path={CHECKOUT},mount_tag=checkout,security_model=none,readonly=on,multidevs=remap"),
+        *("-virtfs", f"local,path={PYTHON},mount_tag=python,security_model=none,readonly=on,multidevs=remap"),
         *("-kernel", KERNEL / "vmlinuz", "-initrd", tmp_path / "initramfs"),
         *("-append", f"console=ttyS0 quiet panic=-1 mitigations=off apparmor=0 systemd.default_timeout_start_sec={LIMIT_S}"),
     ]
