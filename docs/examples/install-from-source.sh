@@ -12,7 +12,7 @@ set -eu
 
 apt-get install corosync libcpg-dev libquorum-dev libvotequorum-dev libcmap-dev libcfg-dev python3-dev python3-venv gcc
 apt-get install libvirt-dev pkg-config      # only if the node runs VMs
-python3 -m venv /opt/corolistener
+/usr/bin/python3 -m venv /opt/corolistener  # AppArmor denies libvirt's hook a Python outside /usr/bin
 /opt/corolistener/bin/pip install --require-hashes -r constraints.txt      # the tested versions of its dependencies
 /opt/corolistener/bin/pip install '.[vms]'
 ln -s /opt/corolistener/bin/corolistener /usr/local/sbin/
