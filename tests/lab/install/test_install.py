@@ -230,13 +230,17 @@ def shared_rack(machine_can: None, package: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def trio(shared_rack: Cluster) -> list[Host]:
+    return await_whole(shared_rack)
+
+
+def await_whole(rack: Cluster) -> list[Host]:
     """Return the hosts by falling priority, when all are members and the first is master."""
 
     def ranked() -> list[Host]:
-        hosts = {each.name: each for each in shared_rack.stations}
+        hosts = {each.name: each for each in rack.stations}
         if any(count_members(each) != 3 for each in hosts.values()):
             return []
-        nodes = sorted(status(shared_rack.stations[0])["nodes"], key=lambda node: -node["priority"])
+        nodes = sorted(status(rack.stations[0])["nodes"], key=lambda node: -node["priority"])
         found = [hosts[node["name"]] for node in nodes]
         seen = status(found[0])
         return found if seen["phase"] == "settled" and seen["config"]["rewriting"] == "idle" else []
@@ -265,12 +269,19 @@ def test_a_stale_node_backs_off_says_why_and_then_fetches_the_file(trio: list[Ho
     stale.run(["systemctl", "daemon-reload"])
 
 
-def test_cman_tool_changes_votes_and_membership(trio: list[Host]) -> None:
-    first, second, third = trio
+def test_cman_tool_changes_votes_and_membership(rack: Cluster, package: Path) -> None:
+    """It needs a cluster of its own, because the loss of a node within 30 s would roll a change of the votes back."""
+    first, _, third = hosts = rack.add_hosts(3)
+    found_cluster(hosts, package)
     tool = "/usr/share/corolistener/compat/cman_tool"
 
     def await_status(line):
         wait_for(lambda: line in first.run([tool, "status"]).stdout.splitlines(), line, every=0.5)
+
+    killed = pid(third, "corosync")
+    first.run([tool, "kill", "-n", third.name])
+    wait_for(lambda: pid(third, "corosync") not in ("0", killed), "systemd has replaced the killed corosync")
+    await_whole(rack)
 
     first.run([tool, "votes", "-v", "2"])
     await_status("Node votes: 2")
@@ -287,14 +298,6 @@ def test_cman_tool_changes_votes_and_membership(trio: list[Host]) -> None:
     assert third.run([tool, "debug", "-d0"]).stdout.count("info") == 3
     third.run([tool, "join", "-w"])
     await_status("Nodes: 3")
-
-    killed = pid(second, "corosync")
-    first.run([tool, "kill", "-n", second.name])
-    wait_for(lambda: pid(second, "corosync") not in ("0", killed), "systemd has replaced the killed corosync")
-    second.run([tool, "join", "-w"])
-    await_status("Nodes: 3")
-    first.run([tool, "votes", "-v", "1"])
-    await_status("Node votes: 1")
 
 
 def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(trio: list[Host]) -> None:
