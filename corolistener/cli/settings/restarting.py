@@ -59,11 +59,9 @@ def run(args: argparse.Namespace) -> int:
     if why := cluster.find_restart_obstacle(cluster.before):
         raise RequestRefused("not-now", f"nothing is restarted: {why}; by hand, {BY_HAND.format(_join_names(due))}")
     for node in sorted(due, key=lambda node: node == cluster.before["master"]):
-        if why := cluster.request_restart(node, now=True):
-            raise RequestRefused("not-now", f"{due[node]} is not restarted: {why}; {AGAIN}")
-        print(f"restarting the daemon on {due[node]}", flush=True)
-        if status := waiting.poll_until_done(BACK_S, partial(cluster.poll_restarted_node, node), AGAIN):
-            return status
+        for step in (cluster.try_restart, cluster.poll_restarted_node):
+            if status := waiting.poll_until_done(BACK_S, partial(step, node), AGAIN):
+                return status
     print("the settings are in effect")
     return 0
 
@@ -120,6 +118,15 @@ class _Cluster:
             if why := self.request_restart(node, now=False):
                 return f"{name} is not ready: {why}"
         return ""
+
+    def try_restart(self, node: int) -> Seen:
+        """A node that was ready may be busy again, because the daemon that has just returned changes the ledger.
+
+        A repeated request is harmless: a daemon restarts only while a setting waits for that.
+        """
+        name = self._names[node]
+        why = self.find_restart_obstacle(self._fetch_diagnosis()) or self.request_restart(node, now=True)
+        return Seen(f"{name} is not restarted yet: {why}") if why else Seen(f"restarting the daemon on {name}", 0)
 
     def poll_restarted_node(self, node: int) -> Seen:
         """Return whether the node is back with the new settings, and the cluster is as well as before."""

@@ -19,7 +19,7 @@ def cluster(root, daemon, monkeypatch):
     listed = "".join(f"node {{\nring0_addr: 192.0.2.{node}\nnodeid: {node}\n}}\n" for node in NODES)
     (root / "corosync.conf").write_text(f"totem {{\nversion: 2\ncluster_name: a\n}}\nnodelist {{\n{listed}}}\n")
     daemon.reply = copy.deepcopy(daemon.reply)
-    made = SimpleNamespace(restarted=[], failing={}, then=lambda node: None, moving=[], away=[])
+    made = SimpleNamespace(restarted=[], failing={}, then=lambda node: None, busy=[], moving=[], away=[])
 
     async def answer(verb, args, progress, peer):
         if verb == "vms" and "most" not in args:
@@ -35,6 +35,10 @@ def cluster(root, daemon, monkeypatch):
         node = int(wanted.source.rpartition(".")[2])
         if node in made.failing:
             return SimpleNamespace(answers=(), failures=((wanted.source, made.failing[node]),))
+        if wanted.restart and node in made.busy:
+            made.busy.remove(node)
+            made.then(node)
+            return SimpleNamespace(answers=(), failures=((wanted.source, "refused: its ledger is not committed"),))
         if wanted.restart:
             made.restarted.append(node)
             made.then(node)
@@ -84,6 +88,19 @@ def test_the_first_trouble_ends_it(typed, cluster, daemon, trouble):
     got = typed("settings", "restart")
     assert (got.status, cluster.restarted) == (3, [9])
     assert trouble in got.err
+
+
+def test_a_node_that_was_ready_and_then_commits_a_change_is_asked_again(typed, cluster, monkeypatch):
+    monkeypatch.setattr(restarting, "BACK_S", 30)
+    cluster.busy.append(7)
+    assert (typed("settings", "restart").status, cluster.restarted) == (0, [9, 13, 7])
+
+
+def test_a_migration_that_begins_after_a_refusal_holds_the_restart_back(typed, cluster, monkeypatch):
+    monkeypatch.setattr(restarting, "BACK_S", 0.5)
+    cluster.busy.append(9)
+    cluster.then = lambda node: cluster.moving.append({"name": "web", "to": 9})
+    assert (typed("settings", "restart").status, cluster.restarted) == (3, [])
 
 
 def test_a_daemon_refuses_unless_it_is_at_rest(daemon):
