@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lab.machine import CHECKOUT
 
-from bench import migrations, place
+from bench import migrations, place, waits
 from bench.figures import Row
 from bench.headlines import AT_REST, CPU, HEADLINES, LAUNCH, POWER_LOSS, RECIPE, RUNS, TEN_VMS, WAKE_UPS
 from bench.peers import OURS, PACEMAKER
@@ -34,11 +34,14 @@ MOVES = tuple(("vms/migrations", what) for what in (migrations.MIGRATE, migratio
 MOVERS = (OURS, migrations.PLAIN)
 WRITES = (("storage/mirror-writes", "time of a random write"),)
 DEVICES = ("mirror", "plain volume")
+WAITS = tuple(("vms/waits", what) for what in waits.SHOWN)
+SIZES = (f"{waits.FEW} VMs", f"{waits.MANY} VMs")
 SHOWN = (
     OF_RECIPE,
     *((part, f"{what}: {program}") for part, what in (*COMPARED, *DETAILS) for program in PROGRAMS),
     *((part, f"{what}: {mover}") for part, what in MOVES for mover in MOVERS),
     *((part, f"{what}: {device}") for part, what in WRITES for device in DEVICES),
+    *((part, f"{what}: {size}") for part, what in WAITS for size in SIZES),
 )
 
 
@@ -102,6 +105,7 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Against Pacemaker": compared(runs, (*COMPARED, *DETAILS)),
         "Migrations": compared(runs, MOVES, MOVERS),
         "Writes to a mirror": compared(runs, WRITES, DEVICES),
+        "Commands and pages": compared(runs, WAITS, SIZES),
         "Measure it yourself": origins(runs),
     }
     readme = {"Figures": compared(runs, IN_README)}

@@ -21,13 +21,26 @@ from bench.figures import Figure
 from bench.peers import Progress
 
 ROUNDS = 5
-SIZES = (3, 300)
+FEW = 3
+MANY = 300
 VERDICTS = ("check", "plan --lose n2", "drain n2 --dry-run")
 COMMANDS = ("status", *VERDICTS, "vm list", "vm show vm1", "events", "vm stop vm1 --force", "vm start vm1")
 REQUESTS = ("status", "vms", "events")
 PORT = "8800"
 ADDRESS = f"127.0.0.1:{PORT}"
 PAGES = ("/", "/vms", "/vm?name=vm1", "/plan?lose=2", "/events")
+SHOWN = (
+    "`status`",
+    "`check`",
+    "`plan --lose n2`",
+    "`vm list`",
+    "`events`",
+    "`vm start vm1`",
+    "the request `vms`",
+    "the page /",
+    "the page /vms",
+)
+"""The rows of performance.md."""
 TIMED = """
 import json, sys, time, urllib.request
 from corolistener import client
@@ -62,7 +75,7 @@ def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure both sizes. The first round does not count, because it reads from the disk."""
     with tempfile.TemporaryDirectory(dir=CHECKOUT / ".venv") as place:
         program = install_tree(CHECKOUT, Path(place, "ours"))
-        for count in SIZES:
+        for count in (FEW, MANY):
             progress(f"{count} VMs")
             with many_vms(count) as vms:
                 vms.adopt()
@@ -71,4 +84,4 @@ def figures(rounds: int, progress: Progress) -> Iterator[Figure]:
                 wait_for(lambda node=node: ADDRESS in node.run(["ss", "-Hltn"]).stdout, "the pages are served")
                 taken = [time_round_ms(node, program) for _ in range(1 + rounds)][1:]
             for name in taken[0]:
-                yield Figure(f"{name}, {count} VMs", "ms", tuple(each[name] for each in taken))
+                yield Figure(f"{name}: {count} VMs", "ms", tuple(each[name] for each in taken))
