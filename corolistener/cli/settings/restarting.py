@@ -4,6 +4,7 @@ The request goes to each node's server of `config pull`, so it needs the cluster
 """
 
 import argparse
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
@@ -59,9 +60,11 @@ def run(args: argparse.Namespace) -> int:
     if why := cluster.find_restart_obstacle(cluster.before):
         raise RequestRefused("not-now", f"nothing is restarted: {why}; by hand, {BY_HAND.format(_join_names(due))}")
     for node in sorted(due, key=lambda node: node == cluster.before["master"]):
-        for step in (cluster.try_restart, cluster.poll_restarted_node):
-            if status := waiting.poll_until_done(BACK_S, partial(step, node), AGAIN):
-                return status
+        if why := cluster.restart_when_ready(node):
+            raise RequestRefused("not-now", f"{due[node]} is not restarted: {why}; {AGAIN}")
+        print(f"restarting the daemon on {due[node]}", flush=True)
+        if status := waiting.poll_until_done(BACK_S, partial(cluster.poll_restarted_node, node), AGAIN):
+            return status
     print("the settings are in effect")
     return 0
 
@@ -119,14 +122,21 @@ class _Cluster:
                 return f"{name} is not ready: {why}"
         return ""
 
-    def try_restart(self, node: int) -> Seen:
-        """A node that was ready may be busy again, because the daemon that has just returned changes the ledger.
+    def restart_when_ready(self, node: int) -> str:
+        """Return '' once the node restarts its daemon, or the objection that remains after BACK_S.
 
-        A repeated request is harmless: a daemon restarts only while a setting waits for that.
+        A node that was ready may be busy again, because the daemon that has just returned changes the ledger. A repeated
+        request is harmless: a daemon restarts only while a setting waits for that.
         """
-        name = self._names[node]
-        why = self.find_restart_obstacle(self._fetch_diagnosis()) or self.request_restart(node, now=True)
-        return Seen(f"{name} is not restarted yet: {why}") if why else Seen(f"restarting the daemon on {name}", 0)
+        ends = time.monotonic() + BACK_S
+        while True:
+            try:
+                why = self.find_restart_obstacle(self._fetch_diagnosis()) or self.request_restart(node, now=True)
+            except (ClientError, RequestRefused) as error:  # after a lost answer, this node's own daemon may be restarting
+                why = str(error)
+            if not why or time.monotonic() >= ends:
+                return why
+            time.sleep(waiting.POLL_S)
 
     def poll_restarted_node(self, node: int) -> Seen:
         """Return whether the node is back with the new settings, and the cluster is as well as before."""

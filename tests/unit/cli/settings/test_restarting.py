@@ -100,7 +100,9 @@ def test_a_migration_that_begins_after_a_refusal_holds_the_restart_back(typed, c
     monkeypatch.setattr(restarting, "BACK_S", 0.5)
     cluster.busy.append(9)
     cluster.then = lambda node: cluster.moving.append({"name": "web", "to": 9})
-    assert (typed("settings", "restart").status, cluster.restarted) == (3, [])
+    got = typed("settings", "restart")
+    assert (got.status, cluster.restarted) == (1, [])
+    assert "n9 is not restarted: web is moving" in got.err
 
 
 def test_a_daemon_refuses_unless_it_is_at_rest(daemon):
