@@ -19,7 +19,7 @@ HEADING = "Shut down on a low battery"
 READINGS = "/etc/nut/readings.dev"
 LATE_HOST = "FINALDELAY 10\n"
 """Five seconds more than the default, which the other host has."""
-SHUTDOWN_S = 10
+SHUTDOWN_S = 20
 HALTED = re.compile("reboot: (Power down|System halted)")
 NEEDLESS = re.compile(r"\]: (vm-moves|vm-placed|vm-suspended|vm-power-cut|vm-failed|vm-crashed) .*")
 OFF = bytes.fromhex("ba0406")
@@ -43,10 +43,10 @@ def slow_guest(shutdown_s: int) -> bytes:
 
 
 def add_slow_vm(rack: Recipe) -> None:
-    """Start db on n2."""
+    """Start db on n1, which must not be done before the late host begins."""
     (rack.lab.directory / "slow.img").write_bytes(slow_guest(SHUTDOWN_S))
     install = rack.command("virt-install").replace("web", "db")
-    rack.nodes[1].sh(f"qemu-img convert -O qcow2 /mnt/slow.img {SHARE}/db.qcow2; {install}")
+    rack.nodes[0].sh(f"qemu-img convert -O qcow2 /mnt/slow.img {SHARE}/db.qcow2; {install}")
     rack.wait_for(lambda: "db" in rack.running_vms(), "db is managed")
 
 
@@ -102,7 +102,7 @@ def journal_since(node: Computer, since: float) -> str:
 
 def test_a_low_battery_stops_everything_in_order_and_the_vms_return_although_the_nas_boots_last(recipe):
     nas = recipe.storage.server
-    recipe.move_vm_to(recipe.nodes[0])
+    recipe.move_vm_to(recipe.nodes[1])
     add_slow_vm(recipe)
     set_up_nut(recipe)
     recipe.await_short_watchdogs()
@@ -133,7 +133,7 @@ def test_a_low_battery_stops_everything_in_order_and_the_vms_return_although_the
         assert "emptying how=stop" in journal
         assert "vm-asked-to-shut-down" in journal
         assert NEEDLESS.findall(journal) == []
-    assert recipe.running_vms() == {"web": "n1", "db": "n2"}
+    assert recipe.running_vms() == {"web": "n2", "db": "n1"}
     assert before.new_starts() == 1
 
     on_all(recipe.nodes, lambda node: node.sh("systemctl disable --now nut-monitor after-ups"))
