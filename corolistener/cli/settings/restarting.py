@@ -129,6 +129,7 @@ class _Cluster:
         request is harmless: a daemon restarts only while a setting waits for that.
         """
         ends = time.monotonic() + BACK_S
+        shown = ""
         while True:
             try:
                 why = self.find_restart_obstacle(self._fetch_diagnosis()) or self.request_restart(node, now=True)
@@ -136,6 +137,9 @@ class _Cluster:
                 why = str(error)
             if not why or time.monotonic() >= ends:
                 return why
+            if why != shown:
+                print(f"waiting to restart {self._names[node]}: {why}", flush=True)
+                shown = why
             time.sleep(waiting.POLL_S)
 
     def poll_restarted_node(self, node: int) -> Seen:

@@ -93,7 +93,9 @@ def test_the_first_trouble_ends_it(typed, cluster, daemon, trouble):
 def test_a_node_that_was_ready_and_then_commits_a_change_is_asked_again(typed, cluster, monkeypatch):
     monkeypatch.setattr(restarting, "BACK_S", 30)
     cluster.busy.append(7)
-    assert (typed("settings", "restart").status, cluster.restarted) == (0, [9, 13, 7])
+    got = typed("settings", "restart")
+    assert (got.status, cluster.restarted) == (0, [9, 13, 7])
+    assert "its ledger is not committed" in got.out
 
 
 def test_a_migration_that_begins_after_a_refusal_holds_the_restart_back(typed, cluster, monkeypatch):
