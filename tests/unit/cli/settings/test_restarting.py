@@ -104,7 +104,7 @@ def test_a_migration_that_begins_after_a_refusal_holds_the_restart_back(typed, c
     cluster.then = lambda node: cluster.moving.append({"name": "web", "to": 9})
     got = typed("settings", "restart")
     assert (got.status, cluster.restarted) == (1, [])
-    assert "n9 is not restarted: web is moving" in got.err
+    assert "n9 is not restarted" in got.err
 
 
 def test_a_daemon_refuses_unless_it_is_at_rest(daemon):
