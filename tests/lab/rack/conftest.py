@@ -62,6 +62,7 @@ def recipe(shared_rack: SharedRack, request: pytest.FixtureRequest) -> Iterator[
     rack = shared_rack.get()
     rack.repair()
     rack.await_short_watchdogs()
+    rack.finish_return()
     rack.witness.forget()
     failures = request.session.testsfailed
     yield rack

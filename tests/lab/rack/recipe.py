@@ -141,6 +141,12 @@ class Recipe(Rack):
         self.wait_for(lambda: self.settle() is node or node.succeeds(migrate, LIMIT_S), f"the VM runs on {node.name}")
         self.settle()
 
+    def finish_return(self) -> None:
+        """Migrate the VM back if a reboot or a drain has moved it away. The cluster would do that only after its hold-off."""
+        (vm,) = (each for each in self.ask("vms")["vms"] if each["name"] == "web")
+        if vm["home"]:
+            self.move_vm_to(self.nodes[vm["home"] - 1])
+
     def remove_other_vms(self) -> None:
         """Delete all VMs but `web`, and their files on the share."""
         for node in self.nodes:
