@@ -14,7 +14,7 @@ A new kind of event belongs to neither exception.
 from corolistener.core.disk import beats
 from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import Inventory, InventoryChange, VmState
+from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, Record, SetDeadline, SetPermit
 from corolistener.core.protocol.events import (
@@ -50,7 +50,7 @@ from corolistener.core.protocol.messages import (
 )
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms.failures import LABELS_MOST
+from corolistener.core.vms import failures
 from corolistener.ids import Instant
 
 INTERVAL_MOST_MS = 50
@@ -166,7 +166,4 @@ def pass_interval_ms(s: State) -> int:
 
 def _adopts_many(s: State) -> bool:
     """Return whether many running instances wait for their adoption, or for the label that ends it, and both can come."""
-    unlabelled = (each for each in s.instances.vms.values() if not each.generation and each.state is VmState.RUNNING)
-    managed = (each for each in unlabelled if not (each.unmanaged or each.foreign))
-    waiting = [each for each in managed if not each.failures.attempts and each.failures.marks < LABELS_MOST]
-    return len(waiting) > ADOPTIONS_FEW and s.replica.ledger.panic is None
+    return failures.count_pending_labels(s) > ADOPTIONS_FEW and s.replica.ledger.panic is None

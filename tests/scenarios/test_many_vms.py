@@ -14,7 +14,7 @@ from corolistener.core.model.reports import MISSED, Inventory, InventoryChange
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import DefinitionSeen, Delivered, Departure
 from corolistener.core.protocol.messages import Definitions, Hello
-from corolistener.core.vms import inventory
+from corolistener.core.vms import failures, inventory
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.runs import seeds
@@ -170,6 +170,20 @@ def test_only_a_large_adoption_has_fewer_passes():
     assert {each.generation for each in s.instances.vms.values()} == {1}
 
 
+def test_a_large_adoption_writes_each_label_once_although_the_reports_are_late():
+    made = crowded(3)
+    s = state(made, N2)
+    made.vm_world.nodes[N2].hypervisor.lag_ms = 2000
+    for number in range(2 * pass_gate.ADOPTIONS_FEW):
+        create(made, f"late{number}", N2)
+    writes = set()
+    for _ in range(140):
+        made.pass_time(50)
+        writes |= {each.failures.marks for each in s.instances.vms.values()}
+    assert writes == {0, 1}
+    assert {each.generation for each in s.instances.vms.values()} == {1}
+
+
 @pytest.mark.parametrize("counter", ["attempts", "marks"])
 def test_instances_whose_labels_fail_are_no_adoption(counter):
     s = state(crowded(3 * (pass_gate.ADOPTIONS_FEW + 1)), N2)
@@ -177,7 +191,7 @@ def test_instances_whose_labels_fail_are_no_adoption(counter):
         instance.generation = 0
     assert pass_gate.pass_interval_ms(s) == pass_gate.ADOPTION_INTERVAL_MS
     for instance in s.instances.vms.values():
-        setattr(instance.failures, counter, pass_gate.LABELS_MOST)
+        setattr(instance.failures, counter, failures.LABELS_MOST)
     assert pass_gate.pass_interval_ms(s) <= pass_gate.INTERVAL_MOST_MS
 
 
