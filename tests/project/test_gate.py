@@ -63,7 +63,7 @@ def test_without_real_nodes_the_part_is_skipped_and_ci_fails(repository, machine
     assert repository.run(".ci/run", CI="true", **machine).returncode == 3
 
 
-def test_all_leaves_out_the_parts_that_have_passed_on_this_commit(repository):
+def test_all_leaves_out_the_parts_that_have_passed_on_these_files(repository):
     assert repository.run("scripts/test", "lab").returncode == 0
     done = repository.run("scripts/test", "all", HOSTS="false")
     assert done.returncode == 1
@@ -71,8 +71,25 @@ def test_all_leaves_out_the_parts_that_have_passed_on_this_commit(repository):
     assert parts("passed", repository.run("scripts/test", "all")) == ["hosts"]
     assert repository.run("scripts/test", "all", HOSTS="false").returncode == 0
 
-    repository.git("commit", "--allow-empty", "-m", "more work")
+    repository.write("new.txt", "new\n")
+    repository.commit()
     assert len(parts("passed", repository.run("scripts/test", "all"))) == 8
+
+
+@pytest.mark.parametrize("then", ["nothing", "a change", "a failure"])
+def test_a_recorded_pass_counts_in_another_clone_until_it_is_void(repository, then):
+    assert repository.run("scripts/test", "record").returncode == 1
+    assert repository.run("scripts/test", "rack").returncode == 0
+    assert repository.run("scripts/test", "record").returncode == 0
+    repository.git("clean", "--force", "-dx")
+    if then == "a change":
+        repository.write("new.txt", "new\n")
+        repository.commit()
+    if then == "a failure":
+        repository.run("scripts/test", "rack", RACK="false")
+    repeated = parts("passed", repository.run("scripts/test", "all"))
+    assert "hosts" in repeated
+    assert ("rack" in repeated) == (then != "nothing")
 
 
 @pytest.mark.parametrize(
