@@ -39,6 +39,9 @@ SHOWN = (
     "the request `vms`",
     "the page /",
     "the page /vms",
+    "the page /vm?name=vm1",
+    "the page /plan?lose=2",
+    "the page /events",
 )
 """The rows of performance.md."""
 TIMED = """
