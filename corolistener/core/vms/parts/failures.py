@@ -116,10 +116,10 @@ class Failures:
         self.marks += 1
         self.retry_at = Instant(now + timing.retry_delay_ms(self.marks + 1))
 
-    def confirm_label_write(self, now: Instant, timing: Timing) -> None:
-        """Take note of the label's report. The next label waits for the back-off at most, and not for queued reports."""
+    def confirm_label_write(self) -> None:
+        """End the wait for the label's report, so that the next label can follow at once."""
         if self.marks and not self.attempts:
-            self.retry_at = min(self.retry_at, Instant(now + timing.retry_delay_ms(self.marks + 1)))
+            self.retry_at = Instant(0)
         self.marks = 0
 
     # -- pauses that a failure has caused

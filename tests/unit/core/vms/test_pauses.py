@@ -237,14 +237,16 @@ def test_a_label_that_does_not_stay_is_written_later_each_time() -> None:
     assert instance.failures.marks == 0
 
 
-def test_a_report_ends_the_wait_for_queued_reports() -> None:
+def test_a_users_pause_is_labelled_at_once_after_the_report_of_the_last_label() -> None:
     instances, instance = made()
     instances.on_instance_observed(ObservedInstance(VM, RUNNING, 2), now=T0, timing=TIMING)
     assert step(instance, now=T0) is Operation.MARK
     done(instance, Operation.MARK, T0)
     instance.failures.set_retry_time(Instant(T0 + 30_000))
-    instances.on_instance_observed(ObservedInstance(VM, RUNNING, instance.started), now=T0, timing=TIMING)
-    assert instance.failures.retry_at == T0 + 500
+    paused = ObservedInstance(VM, VmState.SUSPENDED, instance.started, pause=Pause.CALL)
+    instances.on_instance_observed(paused, steady=True, now=T0, timing=TIMING)
+    assert instance.paused_by_user
+    assert step(instance, now=T0) is Operation.MARK
 
 
 # -- what other members receive
