@@ -76,7 +76,7 @@ def test_all_leaves_out_the_parts_that_have_passed_on_these_files(repository):
     assert len(parts("passed", repository.run("scripts/test", "all"))) == 8
 
 
-@pytest.mark.parametrize("then", ["nothing", "a change", "a failure"])
+@pytest.mark.parametrize("then", ["nothing", "a change", "a failure", "a recorded failure"])
 def test_a_recorded_pass_counts_in_another_clone_until_it_is_void(repository, then):
     assert repository.run("scripts/test", "record").returncode == 1
     assert repository.run("scripts/test", "rack").returncode == 0
@@ -85,8 +85,11 @@ def test_a_recorded_pass_counts_in_another_clone_until_it_is_void(repository, th
     if then == "a change":
         repository.write("new.txt", "new\n")
         repository.commit()
-    if then == "a failure":
+    if then.endswith("failure"):
         repository.run("scripts/test", "rack", RACK="false")
+    if then == "a recorded failure":
+        repository.run("scripts/test", "record")
+        repository.git("clean", "--force", "-dx")
     repeated = parts("passed", repository.run("scripts/test", "all"))
     assert "hosts" in repeated
     assert ("rack" in repeated) == (then != "nothing")
