@@ -176,8 +176,11 @@ class Computer:
             said = (error.stdout or b"").decode(errors="replace")
             raise LabError(f"{self.name}: {script.strip()}: no end within {limit_s} s\n{said}") from None
         said, ended, code = done.stdout.rpartition(END)
-        if not ended or (check and int(code)):
-            raise LabError(f"{self.name}: {script.strip()}: {(said if ended else code + done.stderr).strip() or 'no answer'}")
+        if not ended:
+            why = f"no answer (nc: status {done.returncode}) {code}{done.stderr}"
+            raise LabError(f"{self.name}: {script.strip()}: {why}\nits console:\n{self.console()[-3000:]}")
+        if check and int(code):
+            raise LabError(f"{self.name}: {script.strip()}: {said.strip() or 'no answer'}")
         return said.strip()
 
     def write(self, path: str, text: str) -> None:
