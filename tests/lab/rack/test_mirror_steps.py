@@ -19,7 +19,13 @@ CLEAN = """
     for device in $(dmsetup ls | grep -o '^vg0-[^[:space:]]*'); do dmsetup resume $device; done
     rm -f /usr/local/sbin/lvm /etc/drbd.d/broken.res
     timeout -s KILL 20 sh -c 'for name in $(drbdsetup status | grep -o "^[^ ]*"); do drbdsetup down $name || exit; done'
+    rm -f /run/corolistener-mirror/*.permit
+    while grep -qsx drbd_async_h /proc/[0-9]*/comm; do
+        for pipe in /run/corolistener-mirror/*.pipe; do [ ! -p $pipe ] || : <>$pipe; done
+        sleep 0.2
+    done
 """
+"""It wakes waiting handlers, as the effect does. The kernel panics if a handler consents for a resource that is gone."""
 
 
 @pytest.fixture(scope="module")
