@@ -12,5 +12,5 @@ OURS = SUSPENDS | libvirt.VIR_MIGRATE_PERSIST_DEST | libvirt.VIR_MIGRATE_ABORT_O
 @pytest.mark.parametrize(("flags", "ours"), [(OURS, True), (OURS | libvirt.VIR_MIGRATE_TLS, True), (SUSPENDS, False)])
 def test_only_all_options_of_the_cluster_count_as_its_own(tmp_path, monkeypatch, flags, ours):
     monkeypatch.setattr(jobs, "STATUS", str(tmp_path))
-    (tmp_path / "web.xml").write_text(f"<job type='none' async='migration out' flags='{flags:#x}' asyncStarted='7'>")
+    (tmp_path / "web.xml").write_text(f"<job async='migration out' phase='begin3' flags='{flags:#x}' asyncStarted='7'>")
     assert jobs.outgoing_migration("web").paused is ours

@@ -69,9 +69,15 @@ def test_only_an_encrypted_migration_is_followed(inspect, flag, refused):
     assert "--tls" not in inspect().observed.job.why
 
 
-def test_a_tunnel_is_judged_when_it_is_connected():
-    write_status("booted", job(libvirt.VIR_MIGRATE_TUNNELLED).replace(" phase='begin3'", ""))
-    assert jobs.outgoing_migration("web", must_encrypt=True) is None
+@pytest.mark.parametrize(("flags", "words"), [(libvirt.VIR_MIGRATE_POSTCOPY, "--postcopy"), (OURS, "--suspend")])
+def test_a_job_is_judged_when_libvirt_has_written_its_options(inspect, flags, words):
+    write_status("booted", job(0).replace(" phase='begin3'", ""))
+    sights = {"web": inspect()}
+    assert sights["web"].observed.migrating
+    assert sights["web"].observed.job is None
+    write_status("booted", job(flags))
+    assert has_new_disks_or_migration(sights, RULES.driver, "web")
+    assert words in inspect().observed.job.why
 
 
 def test_nor_are_options_that_libvirt_does_not_show():
