@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from corolistener.core.model.config import Timing
-from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
@@ -19,7 +19,7 @@ from corolistener.core.vms.instance import (
 )
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import build_inventory
-from corolistener.core.vms.parts.failures import CRASHES_MS, LOCKED_MOST, LOCKED_MS, STARTS_MOST, Failures
+from corolistener.core.vms.parts.failures import CAUSE_MS, CRASHES_MS, LOCKED_MOST, LOCKED_MS, STARTS_MOST, Failures
 from corolistener.core.vms.parts.move import Move
 from corolistener.core.vms.targets import desired_state
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -135,6 +135,24 @@ def test_what_failed_may_have_worked(operation: Operation, result: Result) -> No
     assert what.next_due_operation(Target.RUN, 3, T0) is None, "the retry waits for the back-off"
     assert what.next_due_operation(Target.RUN, 3, Instant(T0 + 60_000)) is operation
     assert what.next_due_operation(Target.SUSPEND, 3, T0) is Operation.SUSPEND
+
+
+@pytest.mark.parametrize("label", [0, 3])
+def test_a_failed_start_stays_counted_if_its_instance_was_reported(label: int) -> None:
+    instances = Instances()
+    what = instances.vms[VM.name] = instance()
+    for attempt in range(1, STARTS_MOST + 1):
+        now = Instant(attempt * 100_000)
+        what.begin_operation(Ticket(attempt), Operation.START, 3)
+        instances.on_instance_observed(ObservedInstance(VM, SUSPENDED, label, pause=Pause.CALL))
+        what.end_operation(Outcome(Result.FAILED), now, TIMING)
+        wanted = desired_state(what, HERE, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)
+        assert what.next_due_operation(wanted, 3, now) is None
+        assert what.next_due_operation(Target.SUSPEND, 3, now) is Operation.SUSPEND
+        assert what.next_due_operation(Target.DESTROY, 3, what.failures.retry_at) is Operation.DESTROY
+        instances.on_instance_stopped(VM.name, None, now, TIMING)
+        what.time_out_wait_for_cause(Instant(now + CAUSE_MS), TIMING)
+        assert (what.failures.attempts, what.failures.crashes) == (attempt, 0)
 
 
 def test_a_start_gives_its_generation() -> None:
