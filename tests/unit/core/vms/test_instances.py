@@ -147,7 +147,7 @@ def test_a_failed_start_stays_counted_if_its_instance_was_reported(label: int) -
         instances.on_instance_observed(ObservedInstance(VM, SUSPENDED, label, pause=Pause.CALL))
         what.end_operation(Outcome(Result.FAILED), now, TIMING)
         wanted = desired_state(what, HERE, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)
-        assert what.next_due_operation(wanted, 3, now) is None
+        assert what.next_due_operation(wanted, 3, Instant(now + CAUSE_MS - 1)) is None
         assert what.next_due_operation(Target.SUSPEND, 3, now) is Operation.SUSPEND
         assert what.next_due_operation(Target.DESTROY, 3, what.failures.retry_at) is Operation.DESTROY
         instances.on_instance_stopped(VM.name, None, now, TIMING)
