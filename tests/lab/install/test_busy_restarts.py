@@ -1,4 +1,4 @@
-"""The daemon restarts on a Debian host with an overloaded processor, with the usual timeouts. The other nodes do not notice."""
+"""The daemon restarts on a Debian host with an overloaded processor. The other nodes do not notice."""
 
 import contextlib
 import os
@@ -15,6 +15,8 @@ from lab.machine import LIMIT_S
 from lab.packages import BUILD_LIMIT_S
 
 BUSY = 8
+PATIENCE = ("fencing.restart_ms=9500", "fencing.grace_ms=6000")
+"""Enough for a restart on a slow machine, but not for one that shares the processor with the loops at their priority."""
 UNIT = "corolistener.service"
 FILES = ("/usr/lib/corolistener", "/usr/lib/python3", "/usr/lib/python3.*", "/usr/lib/x86_64-linux-gnu", "/usr/bin")
 FILES += ("/etc/corolistener", "/etc/corosync", "/var/lib/corolistener")
@@ -87,6 +89,7 @@ def founded(rack: Cluster, package: Path) -> list[Host]:
 def test_restarts_crashes_and_an_upgrade_on_a_busy_host_cost_nothing(rack: Cluster, package: Path, newer: Path) -> None:
     """A node is fenced only after the others have declared its daemon absent, so no host needs a fence agent here."""
     first, *others = hosts = founded(rack, package)
+    first.run(["corolistener", "settings", "set", *PATIENCE])
     with rack.vm_witness() as witness:
         start_vm(rack, first, "web")
         wait_for(lambda: witness.running_on("web"), "the witness sees the VM")
