@@ -8,6 +8,7 @@ QEMU has no network but the cable, which is a pair of unix sockets.
 """
 
 import contextlib
+import os
 import pickle
 import shutil
 import socket
@@ -25,6 +26,8 @@ from lab.machine import CHECKOUT, LabError
 
 XEN, HERE = CHECKOUT / ".host/xen", Path(__file__).parent
 LIMIT_S = 900
+SLOWER = 3
+"""A second of a host lasts so many real seconds. At the real speed, dom0 is too slow for the daemon's fixed time limits."""
 GUEST_DISK, HEARTBEAT = "/dev/vdb", "/dev/vdc"
 UUID = "6b1f4a52-0c0e-4f0b-9d53-1c2f5a7e0001"
 GUEST = f"""<domain type='xen'>
@@ -96,7 +99,7 @@ class Host:
         linux = f"console=hvc0 quiet mitigations=off cryptomgr.notests ADDRESS={self.address}"
         argv = [
             *("setpriv", "--pdeathsig", "KILL", QEMU, "-machine", "pc", "-accel", "tcg", "-cpu", "Nehalem,+rdrand"),
-            *("-m", "1536", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot"),
+            *("-m", "1536", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-rtc", "clock=vm"),
             *("-serial", f"file:{self.console}", "-kernel", XEN / "xen", "-append", xen),
             *("-initrd", f"{XEN}/vmlinux {linux},{self._initramfs()}"),
             *("-drive", f"file={XEN}/disk,format=raw,if=none,id=root,snapshot=on", "-device", "virtio-blk-pci,drive=root"),
@@ -109,7 +112,8 @@ class Host:
             argv += ["-drive", f"file={disk},format=raw,if=none,id={disk},file.locking=off"]
             argv += ["-device", f"virtio-blk-pci,drive={disk},share-rw=on"]
         argv += ["-drive", "file=program.disk,format=raw,if=none,id=opt,snapshot=on", "-device", "virtio-blk-pci,drive=opt"]
-        self.qemu = subprocess.Popen(argv, cwd=here, stdin=subprocess.DEVNULL)
+        env = {**os.environ, "LD_PRELOAD": str(here / "slow_clock.so")}
+        self.qemu = subprocess.Popen(argv, cwd=here, env=env, stdin=subprocess.DEVNULL)
 
     def _initramfs(self) -> Path:
         root = self.directory / f"{self.name}.root"
@@ -210,6 +214,8 @@ def pair(directory: Path) -> Iterator[tuple[Host, Host]]:
     """Boot both hosts. Xen runs on them, and libvirtd does not yet."""
     (directory / "guest").write_bytes(guest.image())
     (directory / "heartbeat").write_bytes(bytes(16 << 20))
+    gcc = ["gcc", "-shared", "-fPIC", f"-DSLOWER={SLOWER}"]
+    subprocess.run([*gcc, "-o", directory / "slow_clock.so", HERE / "slow_clock.c"], check=True)
     _counter(directory / "counter")
     _program(directory / "program")
     hosts = Host(directory, 1), Host(directory, 2)

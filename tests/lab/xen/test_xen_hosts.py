@@ -3,8 +3,7 @@
 Everything is slow under two hypervisors, so there is one story, and its timers are long. `pytest -s` shows each step that has
 passed. The daemons' logs go to the hosts' consoles, because a command in dom0 costs seconds.
 
-The hosts have Xen 4.17.5, Linux 6.1 and libvirt 9.0. `scripts/test all hosts -s -k xen_hosts` takes up to 25 minutes, and needs
-two idle processors: with one, the source's dom0 starves during the migration, and is reset.
+The hosts have Xen 4.17.5, Linux 6.1 and libvirt 9.0. `scripts/test hosts -s -k xen_hosts` takes about half an hour.
 
 Not tried on Xen:
 - real hardware, the default timers, other releases of Xen or libvirt, and virtxend;
@@ -22,7 +21,7 @@ import pytest
 
 from lab.machine import poll
 from lab.xen import hosts
-from lab.xen.hosts import GUEST_DISK, HEARTBEAT, LIMIT_S
+from lab.xen.hosts import GUEST_DISK, HEARTBEAT, LIMIT_S, SLOWER
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(bool(hosts.cannot()), reason=f"no Xen here: {hosts.cannot()}")]
 
@@ -141,7 +140,7 @@ def a_refused_second_start(story):
 
 
 def live_migration(story):
-    story.x1.run(f"corolistener vm migrate web --to x2 --timeout {LIMIT_S - 60}")
+    story.x1.run(f"corolistener vm migrate web --to x2 --timeout {(LIMIT_S - 60) // SLOWER}")
     story.counts(2)
     assert ("web" in story.x1.run("xl list"), "web" in story.x2.run("xl list")) == (False, True)
     assert "generation=" not in story.x2.run("cat /etc/libvirt/libxl/web.xml"), "the definition has no label"
